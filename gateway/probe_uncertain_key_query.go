@@ -184,6 +184,19 @@ func (r *Rule) checkProbeFitsNamespacePolicy(p *namespacePolicy) (problem, fix s
 	return "", ""
 }
 
+// CheckProbeFitsCaller returns a *PolicyError if the rule's Probe could not be used in a namespace whose
+// caller rule is the rule's own Caller. It is for a namespace that does not exist yet: Guard.Check covers the others.
+func (r Rule) CheckProbeFitsCaller() error {
+	r, err := r.validateAndSetDefaults()
+	if err != nil {
+		return err
+	}
+	if problem, fix := r.checkProbeFitsNamespacePolicy(&namespacePolicy{callers: callerIdentityRules{current: r.Caller}}); problem != "" {
+		return &PolicyError{r.Namespace, problem, fix}
+	}
+	return nil
+}
+
 // verifyServiceDeniesRandomKey returns an error if the service gives the same response for a key that nobody
 // has used. A search returns 200 when it finds nothing, and so does a page that ignores
 // the key.

@@ -30,8 +30,9 @@ type gatewayInit struct {
 	cmd    *cobra.Command
 	client apiClient
 
-	dir, caller string
-	gateway     clusterdir.Gateway
+	dir, caller     string
+	tokenNamespaces []string // beside the gateway's own
+	gateway         clusterdir.Gateway
 }
 
 func (a *app) gatewayInitCommand() *cobra.Command {
@@ -41,17 +42,26 @@ func (a *app) gatewayInitCommand() *cobra.Command {
 		Short: "Generate a gateway's directory, with its own API token",
 		Long: `Generate the directory of a gateway, for onced install. It has gateway.toml with the
 cluster's endpoints and lineage, the CA certificate, and a new API token called NAME,
-which has the role write in the namespace. Run this as an admin of the cluster.
+which has the role write in the namespace, or with --probe the role operator. Run this
+as an admin of the cluster. For more gateways of one service, listen on 0.0.0.0, and
+install the same directory on each machine.
 
 A missing namespace is created, with the rule in --caller. An existing namespace is
 never changed: the gateway follows its caller rule, and the command fails if the
 gateway could not. An existing directory or API token with this name is refused.
 If the command is interrupted, run it again.
 
+A request that a restart of the service cuts off leaves its key uncertain. With
+--upstream-ready you can drain the service first. With --probe the gateway asks the
+service what happened, and sends it the secret header in the directory's probe.headers.
+A wrong not_applied runs the work twice: see docs/run/deploy.md#prepare-your-service.
+
 The gateway guards every POST, PUT, PATCH and DELETE. For routes and all other
 settings, edit gateway.toml before you install the directory. A host runs one gateway:
 for a second service, add routes to that gateway, or use another host.`,
 		Example: `  onced gateway init shop-gateway --namespace shop --upstream http://127.0.0.1:8080
+  onced gateway init shop-gateway --namespace shop --upstream http://127.0.0.1:8080 --upstream-ready /ready --probe '/outcome?key={key}' --probe-paths /orders --probe-final-after 2m
+  onced gateway init shop-gateway --namespace shop --upstream http://127.0.0.1:8080 --token-namespaces stripe
   onced gateway init shop-gateway --namespace shop --upstream http://127.0.0.1:8080 --caller header:X-User-Id --trusted-proxies 10.0.0.0/24`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -61,7 +71,12 @@ for a second service, add routes to that gateway, or use another host.`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g.gateway.Name = args[0]
-			g.gateway.Settings.TrustedProxies = cmdline.List(strings.Join(g.gateway.Settings.TrustedProxies, ","))
+			for _, list := range []*[]string{&g.gateway.Settings.TrustedProxies, &g.gateway.Probe.Paths, &g.tokenNamespaces} {
+				*list = cmdline.List(strings.Join(*list, ","))
+			}
+			if g.gateway.Settings.UpstreamReady != "" {
+				g.gateway.Settings.ConnectWait = "5s"
+			}
 			return g.run(cmd.Context())
 		},
 	}
@@ -74,11 +89,17 @@ for a second service, add routes to that gateway, or use another host.`,
 	flags.BoolVar(&settings.PreserveHost, "preserve-host", true,
 		"send the caller's Host to the service; --preserve-host=false sends the upstream's; "+
 			"required unless the upstream is an IP address or localhost")
+	flags.StringVar(&settings.UpstreamReady, "upstream-ready", "",
+		"path of the service's readiness check; while it fails, requests wait for up to 5 s, and are not sent")
+	g.addProbeFlags()
+	flags.StringSliceVar(&g.tokenNamespaces, "token-namespaces", nil,
+		"further namespaces for the API token, as a webhook route needs, comma-separated; missing ones are created")
 	flags.StringVar(&g.caller, "caller", "", "caller rule of a new namespace: header:NAME, whoami:PATH#POINTER or none")
 	flags.StringSliceVar(&settings.TrustedProxies, "trusted-proxies", nil,
 		"addresses and networks of the proxies that set a caller rule's header")
 	flags.StringVar(&g.dir, "dir", "onced-cluster", "output directory of onced init; the gateway's directory is created in it")
 	g.client.addFlags(g.cmd)
+	cmdline.RefuseSecondValue(g.cmd, "namespace", "name the API token's further namespaces in --token-namespaces")
 	g.cmd.SetUsageFunc((&cobra.Command{}).UsageFunc()) // not that of onced gateway
 	return g.cmd
 }
@@ -98,21 +119,31 @@ func (g *gatewayInit) run(ctx context.Context) error {
 		if err := g.refuseTakenTokenName(); err != nil {
 			return err
 		}
-		g.gateway.Token = httpapi.NewSecret(fsm.RoleWrite)
+		role, _ := fsm.RoleOf(g.tokenRole())
+		g.gateway.Token = httpapi.NewSecret(role)
 	}
 
-	ns, err := g.fetchNamespace(ctx)
+	ns, err := g.fetchNamespace(ctx, g.gateway.Settings.Namespace)
 	if err != nil {
 		return err
 	}
 	if err := g.checkGatewayWouldStart(ctx, ns); err != nil {
 		return err
 	}
+	missing, err := g.findMissingTokenNamespaces(ctx)
+	if err != nil {
+		return err
+	}
 
 	isNew := ns == nil
 	dir, err := folder.AddGateway(g.gateway, func() (err error) {
 		if isNew {
-			if ns, err = g.createNamespace(ctx); err != nil {
+			if ns, err = g.createNamespace(ctx, g.gateway.Settings.Namespace, g.caller); err != nil {
+				return err
+			}
+		}
+		for _, name := range missing {
+			if _, err := g.createNamespace(ctx, name, ""); err != nil {
 				return err
 			}
 		}
@@ -121,7 +152,7 @@ func (g *gatewayInit) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return g.printResult(dir, ns, isNew)
+	return g.printResult(dir, ns, isNew, missing)
 }
 
 func (g *gatewayInit) checkArguments(folder clusterdir.Folder) error {
@@ -136,6 +167,14 @@ func (g *gatewayInit) checkArguments(folder clusterdir.Folder) error {
 	}
 	if err := idem.CheckNamespace(settings.Namespace); err != nil {
 		return usageErrorf("--namespace %s: %s", quote(settings.Namespace), err.Detail)
+	}
+	for _, other := range g.tokenNamespaces {
+		if err := idem.CheckNamespace(other); err != nil {
+			return usageErrorf("--token-namespaces %s: %s", quote(other), err.Detail)
+		}
+	}
+	if err := g.checkProbeFlags(); err != nil {
+		return err
 	}
 	return folder.CheckNewGateway(name)
 }
@@ -195,13 +234,50 @@ func (g *gatewayInit) refuseTakenTokenName() error {
 
 // fetchNamespace returns nil if the namespace is missing. The read is strong, because a node that is behind
 // would report a missing namespace, and createNamespace would then change the existing one.
-func (g *gatewayInit) fetchNamespace(ctx context.Context) (*idem.Namespace, error) {
+func (g *gatewayInit) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
 	var ns idem.Namespace
-	err := g.call(ctx, http.MethodGet, namespaceAPIPath(g.gateway.Settings.Namespace)+"?consistency=strong", nil, &ns)
+	err := g.call(ctx, http.MethodGet, namespaceAPIPath(name)+"?consistency=strong", nil, &ns)
 	if refusal, ok := errors.AsType[*apicall.Refusal](err); ok && refusal.Problem.Code == idem.CodeNamespaceNotFound {
 		return nil, nil
 	}
 	return &ns, g.explainError(err)
+}
+
+// findMissingTokenNamespaces returns the further namespaces that must be created, because a token cannot name a missing one.
+func (g *gatewayInit) findMissingTokenNamespaces(ctx context.Context) (missing []string, _ error) {
+	for _, name := range g.allTokenNamespaces()[1:] {
+		switch ns, err := g.fetchNamespace(ctx, name); {
+		case err != nil:
+			return nil, err
+		case ns != nil:
+		case strings.HasSuffix(name, "-observed"):
+			return nil, &exitError{
+				exitUsage, "the namespace " + name + " is missing, and observe mode needs it with other settings than the defaults",
+				"first create it: onced ns set " + name + " --on-lease-expiry rerun",
+			}
+		default:
+			missing = append(missing, name)
+		}
+	}
+	return missing, nil
+}
+
+// allTokenNamespaces returns each namespace of the API token once, the gateway's own first.
+func (g *gatewayInit) allTokenNamespaces() []string {
+	all := []string{g.gateway.Settings.Namespace}
+	for _, name := range g.tokenNamespaces {
+		if !slices.Contains(all, name) {
+			all = append(all, name)
+		}
+	}
+	return all
+}
+
+func (g *gatewayInit) tokenRole() string {
+	if g.gateway.Probe.URL != "" {
+		return "operator" // a probe resolves keys
+	}
+	return "write"
 }
 
 // checkGatewayWouldStart makes the checks of a gateway's start. ns is nil if the namespace is missing.
@@ -209,6 +285,9 @@ func (g *gatewayInit) checkGatewayWouldStart(ctx context.Context, ns *idem.Names
 	c, err := g.loadGatewayConfig()
 	if err == nil {
 		_, err = c.Validate(slog.New(slog.DiscardHandler))
+	}
+	if err == nil && ns == nil {
+		err = c.CheckWithNewNamespace()
 	}
 	if e, ok := errors.AsType[*gatewayserver.ConfigError](err); ok {
 		return &exitError{exitUsage, e.Message, e.Hint}
@@ -228,13 +307,15 @@ func (g *gatewayInit) checkGatewayWouldStart(ctx context.Context, ns *idem.Names
 }
 
 // loadGatewayConfig returns the new gateway's configuration, but with the admin's credentials. It ignores the
-// settings in the admin's environment, which the gateway's machine does not have.
+// settings in the admin's environment, which the gateway's machine does not have. Its one route has the probe,
+// so that errors name flags: checkProbeFlags has checked the paths.
 func (g *gatewayInit) loadGatewayConfig() (*gatewayserver.Config, error) {
 	s, tls := g.gateway.Settings, g.client.trustFlags.tlsFiles(g.app)
 	values := map[string]string{
 		"listen": s.Listen, "upstream": s.Upstream, "namespace": s.Namespace, "caller": g.caller,
 		"trusted-proxies": strings.Join(s.TrustedProxies, ","), "endpoints": strings.Join(s.Endpoints, ","),
 		"lineage": s.Lineage, "ca-file": tls.CA, "client-cert": tls.Cert, "preserve-host": strconv.FormatBool(s.PreserveHost),
+		"upstream-ready": s.UpstreamReady, "probe": g.gateway.Probe.URL, "probe-final-after": g.gateway.Probe.FinalAfter,
 	}
 	for _, setting := range gatewaySettings() {
 		if _, given := values[setting.name]; !given {
@@ -247,19 +328,19 @@ func (g *gatewayInit) loadGatewayConfig() (*gatewayserver.Config, error) {
 	})
 }
 
-func (g *gatewayInit) createNamespace(ctx context.Context) (*idem.Namespace, error) {
+func (g *gatewayInit) createNamespace(ctx context.Context, name, caller string) (*idem.Namespace, error) {
 	var policy idem.Policy
-	if g.caller != "" {
-		policy.Caller = &g.caller
+	if caller != "" {
+		policy.Caller = &caller
 	}
 	var ns idem.Namespace
-	err := g.call(ctx, http.MethodPut, namespaceAPIPath(g.gateway.Settings.Namespace), policy, &ns)
+	err := g.call(ctx, http.MethodPut, namespaceAPIPath(name), policy, &ns)
 	return &ns, g.explainError(err)
 }
 
 func (g *gatewayInit) registerToken(ctx context.Context) error {
 	return g.explainError(g.call(ctx, http.MethodPost, "/v1/tokens", map[string]any{
-		"name": g.gateway.Name, "role": "write", "namespaces": []string{g.gateway.Settings.Namespace},
+		"name": g.gateway.Name, "role": g.tokenRole(), "namespaces": g.allTokenNamespaces(),
 		"secretHash": hashSecretHex(g.gateway.Token),
 	}, &idem.Credential{}))
 }
@@ -286,27 +367,34 @@ func (g *gatewayInit) explainError(err error) error {
 	return g.app.explainCallError(err, errorHintSubject{verb: "gateway init", namespace: g.gateway.Settings.Namespace}, g.client.out)
 }
 
-func (g *gatewayInit) printResult(dir string, ns *idem.Namespace, isNew bool) error {
+func (g *gatewayInit) printResult(dir string, ns *idem.Namespace, isNew bool, createdOthers []string) error {
 	if ns.HeldSince != "" {
 		fmt.Fprintf(g.app.stderr, "onced: warning: the namespace %s is held, so the gateway refuses new keys until it is opened: "+
 			"see docs/keys/import.md#a-held-namespace\n", ns.Name)
 	}
 	if g.client.out.json {
 		g.app.sayWhenKeysAreForgotten(ns, g.client.out)
-		return g.app.printJSON(map[string]any{"directory": dir, "token": g.gateway.Name, "namespace": ns, "namespaceCreated": isNew})
+		return g.app.printJSON(map[string]any{
+			"directory": dir, "token": g.gateway.Name, "role": g.tokenRole(), "tokenNamespaces": g.allTokenNamespaces(),
+			"namespace": ns, "namespaceCreated": isNew,
+		})
 	}
 
-	state, lifetime := "unchanged", ""
-	if isNew {
-		state = "new"
+	state := map[bool]string{true: "new", false: "unchanged"}
+	lines := []string{
+		fmt.Sprintf("made %s, and the API token %s with the role %s", dir, g.gateway.Name, g.tokenRole()),
+		fmt.Sprintf("namespace %s (%s), caller rule: %s", ns.Name, state[isNew], formatCallerRule(ns.Policy.Caller)),
 	}
 	if !policyKeepsKeysForever(&ns.Policy) {
-		lifetime = "  " + describeWhenKeysAreForgotten(ns) + "\n"
+		lines = append(lines, describeWhenKeysAreForgotten(ns))
 	}
-	_, err := fmt.Fprintf(g.app.stdout, `made %s, and the API token %s with the role write
-  namespace %s (%s), caller rule: %s
-%s  it guards every POST, PUT, PATCH and DELETE: to leave out a login, add routes to its gateway.toml
-  then copy it to the gateway's machine with the binary, and run there: sudo ./onced install %[2]s
-`, dir, g.gateway.Name, ns.Name, state, formatCallerRule(ns.Policy.Caller), lifetime)
+	for _, name := range g.allTokenNamespaces()[1:] {
+		lines = append(lines, fmt.Sprintf("the token also covers the namespace %s (%s)", name, state[slices.Contains(createdOthers, name)]))
+	}
+	lines = append(lines, g.describeProbe(dir)...)
+	lines = append(lines,
+		"it guards every POST, PUT, PATCH and DELETE: to leave out a login, add routes to its gateway.toml",
+		"then copy it to the gateway's machine with the binary, and run there: sudo ./onced install "+g.gateway.Name)
+	_, err := fmt.Fprintln(g.app.stdout, strings.Join(lines, "\n  "))
 	return err
 }

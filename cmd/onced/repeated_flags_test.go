@@ -44,7 +44,8 @@ func TestEveryRepeatedFlagAccumulatesWarnsOrIsRefused(t *testing.T) {
 			var ok bool
 			switch {
 			case slices.Contains([]string{"from", "ledger", "log", "against", "for-import"}, f.Name),
-				left[0].Name() == "import" && f.Name == "namespace":
+				left[0].Name() == "import" && f.Name == "namespace",
+				left[0].CommandPath() == "onced gateway init" && (f.Name == "namespace" || f.Name == "probe"):
 				ok = err != nil && strings.HasPrefix(err.Error(), "--"+f.Name+" can be given only once") && !strings.Contains(err.Error(), "s3cret")
 			case f.Value.Type() == "stringSlice":
 				ok = err == nil && warning == ""

@@ -43,7 +43,11 @@ func startLoad(t *testing.T) *load {
 	if err != nil {
 		t.Fatal(err)
 	}
-	service := &http.Server{Handler: http.HandlerFunc(l.pay)}
+	routes := http.NewServeMux()
+	routes.HandleFunc("/", l.pay)
+	routes.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {})
+	routes.HandleFunc("GET /outcome", l.reportOutcome)
+	service := &http.Server{Handler: routes}
 	go service.Serve(listener)
 
 	var callers sync.WaitGroup
@@ -63,6 +67,15 @@ func (l *load) pay(w http.ResponseWriter, r *http.Request) {
 	defer l.mu.Unlock()
 	l.ledger = append(l.ledger, r.Header.Get("Idempotency-Key"))
 	fmt.Fprintf(w, `{"payment":%d}`, len(l.ledger))
+}
+
+// reportOutcome is the probe's endpoint, as the deploy page describes it.
+func (l *load) reportOutcome(w http.ResponseWriter, r *http.Request) {
+	if i := slices.Index(l.payments(), r.FormValue("key")); i >= 0 {
+		fmt.Fprintf(w, `{"verdict":"committed","response":{"status":200,"body":{"payment":%d}}}`, i+1)
+		return
+	}
+	fmt.Fprint(w, `{"verdict":"not_applied"}`)
 }
 
 // orderUntilDone follows each new order with a retry of the one before, and of an old one.

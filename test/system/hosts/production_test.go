@@ -91,8 +91,13 @@ func (s *site) awaitThreeVotersThatArchive() {
 
 // startGatewayAndLoad changes only the address of the service, which is in this process.
 func (s *site) startGatewayAndLoad() {
+	second := newHost(s.t, "10.0.0.9", s.gateway.share)
+	boot(second)
+	second.writeFile("/home/ops/.ssh/authorized_keys", s.adminsKey)
+	s.byAddress[second.address] = second
+
 	page := s.section(deployPage, "Start a gateway").ShellBlocks()
-	s.paste(manual.ReplaceExample(s.t, page[0], "127.0.0.1:8080", serviceAddress), page[1])
+	s.paste(manual.ReplaceExample(s.t, page[0], "10.0.0.8:8080", serviceAddress), page[1])
 	s.load = startLoad(s.t)
 
 	printed := s.paste(page[2])

@@ -110,7 +110,8 @@ func (s *site) deployCluster() {
 
 func (s *site) deployGateway() {
 	s.createGatewayFolder()
-	s.paste(s.section(deployPage, "Start a gateway").ShellBlocks()[1])
+	install := s.section(deployPage, "Start a gateway").ShellBlocks()[1]
+	s.paste(strings.Replace(install, "in 8 9", "in 8", 1)) // this site has one gateway, as the last release's page has
 }
 
 // createGatewayFolder changes only the addresses in the page's command, because callers and service are in this process.

@@ -1,6 +1,7 @@
 package clusterdir
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,12 +14,18 @@ import (
 const (
 	gatewayTokenFile = "gateway.token"
 	gatewayCAFile    = "ca.crt"
+
+	// ProbeHeaderFile has the header ProbeSecretHeader, by which a service tells a probe from a caller's GET.
+	ProbeHeaderFile   = "probe.headers"
+	ProbeSecretHeader = "X-Probe-Secret"
 )
 
 // GatewaySettings are the settings in a new gateway.toml.
 type GatewaySettings struct {
 	Listen         string   `comment:"Where callers, or their load balancer, reach the gateway." toml:"listen"`
 	Upstream       string   `comment:"The guarded service."                                      toml:"upstream"`
+	UpstreamReady  string   `comment:"While this path fails, the service gets no new requests." toml:"upstream-ready,omitempty"`
+	ConnectWait    string   `comment:"How long a request waits for a service that restarts." toml:"connect-wait,omitempty"`
 	PreserveHost   bool     `toml:"preserve-host"`
 	TrustedProxies []string `toml:"trusted-proxies,omitempty"`
 	Namespace      string   `comment:"Never change this: retries would run again."               toml:"namespace"`
@@ -26,10 +33,45 @@ type GatewaySettings struct {
 	Lineage        string   `comment:"Another cluster at those addresses is refused."            toml:"lineage"`
 }
 
+// GatewayProbe says how the service is asked about uncertain keys. The zero value asks nothing.
+type GatewayProbe struct {
+	URL, FinalAfter string
+	Paths           []string // of the requests whose work the endpoint finds
+}
+
+// GatewayRoute is a route in a new gateway.toml.
+type GatewayRoute struct {
+	Path            string   `toml:"path"`
+	Methods         []string `toml:"methods,omitempty"`
+	Probe           string   `toml:"probe,omitempty"`
+	ProbeFinalAfter string   `toml:"probe-final-after,omitempty"`
+	ProbeHeaderFile string   `toml:"probe-header-file,omitempty"`
+}
+
+// Routes returns a route for each of the probe's paths, and a last one that guards all other paths. That one
+// has no probe, because the endpoint would report work that it does not know as not applied.
+func (p GatewayProbe) Routes() (routes []GatewayRoute) {
+	if p.URL == "" {
+		return nil
+	}
+	rest := GatewayRoute{Path: "/*"}
+	for _, path := range p.Paths {
+		route := GatewayRoute{Path: path, Probe: p.URL, ProbeFinalAfter: p.FinalAfter, ProbeHeaderFile: ProbeHeaderFile}
+		if path == rest.Path {
+			rest = route
+		} else {
+			routes = append(routes, route)
+		}
+	}
+	rest.Methods = []string{"*"} // so it hides neither a path with a placeholder, nor a route that is added below it
+	return append(routes, rest)
+}
+
 // Gateway is what the folder of a new gateway is made from.
 type Gateway struct {
 	Name     string
 	Settings GatewaySettings
+	Probe    GatewayProbe
 	Token    string
 	CA       []byte // nil: the system's roots
 }
@@ -38,12 +80,14 @@ const gatewayFileHeader = `# One gateway. The keys are in: onced gateway --help
 # Paths are relative to the working directory, so run onced in this folder, as the systemd unit does.
 `
 
-const gatewayFileFooter = `
+const gatewayFileStatusAdvice = `
 # Does your service send WWW-Authenticate with a 401 or 403, and Retry-After with a 429? If not, those keys
 # become uncertain. This line releases them, and runs the work twice if the status can follow an effect:
 # docs/gateway/start.md#does-your-service-mark-its-refusals
 #status = ["403=release"]
+`
 
+const gatewayFileWithoutRoutes = `
 # Without routes, every POST, PUT, PATCH and DELETE is guarded. Leave logins unguarded:
 # docs/gateway/start.md#leave-logins-unguarded
 #[[routes]]
@@ -53,8 +97,19 @@ const gatewayFileFooter = `
 #path = "/*"
 `
 
+const gatewayFileAboveRoutes = `
+# Settings for all routes go above this line, and new routes here, before the wider ones.
+# Leave logins unguarded: docs/gateway/start.md#leave-logins-unguarded
+#[[routes]]
+#path = "/login"
+#methods = []
+
+# Give the probe only to paths whose work its endpoint finds, or a retry runs the work again:
+# docs/keys/probes.md#what-you-must-ensure
+`
+
 func (g Gateway) renderFiles() (map[string][]byte, error) {
-	if !utf8.ValidString(fmt.Sprint(g.Settings)) { // the library would write another text
+	if !utf8.ValidString(fmt.Sprint(g.Settings, g.Probe)) { // the library would write another text
 		return nil, invalidArgumentf("a flag has text that is not UTF-8, which gateway.toml cannot hold")
 	}
 	settings, err := toml.Marshal(g.Settings)
@@ -68,7 +123,17 @@ func (g Gateway) renderFiles() (map[string][]byte, error) {
 		files[gatewayCAFile] = g.CA
 		settings = fmt.Appendf(settings, "ca-file = '%s'\n", gatewayCAFile)
 	}
-	files["gateway.toml"] = []byte(gatewayFileHeader + string(settings) + gatewayFileFooter)
+
+	routes := gatewayFileWithoutRoutes
+	if g.Probe.URL != "" {
+		tables, err := toml.Marshal(map[string]any{"routes": g.Probe.Routes()})
+		if err != nil {
+			return nil, newFailedError(err)
+		}
+		routes = gatewayFileAboveRoutes + string(tables)
+		files[ProbeHeaderFile] = []byte(ProbeSecretHeader + ": " + rand.Text() + "\n")
+	}
+	files["gateway.toml"] = []byte(gatewayFileHeader + string(settings) + gatewayFileStatusAdvice + routes)
 	return files, nil
 }
 

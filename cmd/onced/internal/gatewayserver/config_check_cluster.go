@@ -27,6 +27,16 @@ func (c *Config) CheckWithCluster(ctx context.Context, logger *slog.Logger) erro
 	return g.checkRulesWithCluster(ctx, c.rules)
 }
 
+// CheckWithNewNamespace is CheckWithCluster for a namespace that will be created with the rules' caller rule.
+func (c *Config) CheckWithNewNamespace() error {
+	for _, r := range c.rules {
+		if err := r.CheckProbeFitsCaller(); err != nil {
+			return asConfigErrorIfPolicyError(err)
+		}
+	}
+	return nil
+}
+
 // FindRefusalOfCredentials returns the cluster's 401 or 403 to the credentials, or nil, also if the cluster
 // does not respond. It only reads.
 func (c *Config) FindRefusalOfCredentials(ctx context.Context) error {

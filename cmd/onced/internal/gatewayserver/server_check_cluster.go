@@ -18,7 +18,10 @@ const ruleCheckTimeout = 3 * time.Second
 func (g *gatewayProcess) checkRulesWithCluster(ctx context.Context, rules []gateway.Rule) error {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(ruleCheckTimeout))
 	defer cancel()
-	err := g.guard.CheckRules(ctx, rules)
+	return asConfigErrorIfPolicyError(g.guard.CheckRules(ctx, rules))
+}
+
+func asConfigErrorIfPolicyError(err error) error {
 	if policy, ok := errors.AsType[*gateway.PolicyError](err); ok {
 		return &ConfigError{"namespace " + policy.Namespace + " " + policy.Problem, "set it with: " + policy.Command}
 	}
