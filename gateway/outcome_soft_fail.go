@@ -24,7 +24,8 @@ func (r *Rule) matchSoftFail(body jsontext.Value) (certain, inDoubt bool) {
 	}
 
 	// Each PHP file that was saved with a byte order mark sends one.
-	text := bytes.TrimLeft(textfile.Decode(body), "\ufeff \t\r\n")
+	text, _ := textfile.Decode(body) // a body that cannot be decoded stays as it is
+	text = bytes.TrimLeft(text, "\ufeff \t\r\n")
 	readings := []jsontext.Value{text}
 	if !utf8.Valid(text) {
 		readings = append(readings, jsontext.Value(idem.Latin1(string(text))))

@@ -32,11 +32,13 @@ func (a *app) readJSONArgument(flag, value string) (jsontext.Value, error) {
 			f.Close()
 		}
 	}
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
 	if err != nil {
 		return nil, usageErrorf("%s: %v", flag, err)
 	}
 
-	text = textfile.Decode(text)
 	v := jsontext.Value(text)
 	if !v.IsValid() {
 		var any any

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/pki"
 )
 
 // gatewayInit is one run of onced gateway init.
@@ -201,7 +201,7 @@ func (g *gatewayInit) readCluster(ctx context.Context) error {
 	if file == "" {
 		return nil
 	}
-	if g.gateway.CA, err = os.ReadFile(file); err != nil {
+	if g.gateway.CA, err = pki.ReadPEM(file); err != nil {
 		return usageErrorf("--ca-file: %v", err)
 	}
 	if bytes.Contains(g.gateway.CA, []byte("PRIVATE KEY")) {

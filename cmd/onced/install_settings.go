@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/hostinstall"
 	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/textfile"
 )
 
 // readServiceSettings makes the checks of onced config validate, with the flags and the variables of a unit.
@@ -136,8 +136,8 @@ func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.S
 	}
 
 	s := &hostinstall.Settings{ProbeAddress: c.AdminAddress(), ListenAddress: c.ListenAddress()}
-	if token, err := os.ReadFile(c.TokenFile()); err == nil {
-		s.Token = strings.Trim(string(token), "\ufeff \t\r\n")
+	if token, err := textfile.Read(c.TokenFile()); err == nil {
+		s.Token = strings.TrimSpace(string(token))
 		if r.AskCluster { // without the file, only the service has the token
 			if err := c.FindRefusalOfCredentials(context.Background()); err != nil {
 				s.RefusalOfCredentials = err.Error()

@@ -53,8 +53,13 @@ func Parse(text []byte) ([]Key, error) {
 		return nil, fmt.Errorf("the file has more than %d KiB, so it is no key file", maxFileBytes>>10)
 	}
 
+	text, err := textfile.Decode(text)
+	if err != nil {
+		return nil, err
+	}
+
 	var keys []Key
-	for i, line := range strings.Split(lineEnds.Replace(string(textfile.Decode(text))), "\n") {
+	for i, line := range strings.Split(lineEnds.Replace(string(text)), "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		line = strings.TrimFunc(line, isBlankRune)
 		if line == "" {

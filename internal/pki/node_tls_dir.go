@@ -27,7 +27,7 @@ func NodeFiles(dir string) Files {
 	if _, err := os.Stat(own.Cert); err != nil {
 		return issued
 	}
-	text, err := readAndRepairPEM(issued.Cert)
+	text, err := ReadPEM(issued.Cert)
 	if os.IsNotExist(err) {
 		return own
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/fsguard"
+	"github.com/onced/onced/internal/textfile"
 )
 
 // BadFiles is logged when the files of a Source can no longer be used.
@@ -98,7 +99,7 @@ func keyFileBeside(cert string) string {
 // FindMissingCertificateOrKey returns the name of a certificate's file if that does not exist, or the name of
 // its key's file if the certificate is there without its key. Otherwise it returns "".
 func FindMissingCertificateOrKey(cert string) string {
-	text, err := os.ReadFile(cert)
+	text, err := ReadPEM(cert)
 	switch {
 	case os.IsNotExist(err):
 		return cert
@@ -187,7 +188,7 @@ func (s *Source) readFiles() (found [3][]byte, err error) {
 		if name == "" {
 			continue
 		}
-		if found[i], err = readAndRepairPEM(name); err != nil {
+		if found[i], err = ReadPEM(name); err != nil {
 			return found, err
 		}
 	}
@@ -197,8 +198,9 @@ func (s *Source) readFiles() (found [3][]byte, err error) {
 // Concatenated files have a byte order mark in the middle, or no line break between them.
 var joinedPEMFixer = strings.NewReplacer("\ufeff", "", "----------BEGIN", "-----\n-----BEGIN")
 
-func readAndRepairPEM(name string) ([]byte, error) {
-	text, err := os.ReadFile(name)
+// ReadPEM returns the text of a file with certificates or keys, in the form that package pem reads.
+func ReadPEM(name string) ([]byte, error) {
+	text, err := textfile.Read(name)
 	return []byte(joinedPEMFixer.Replace(string(text))), err
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/onced/onced/internal/fsguard"
+	"github.com/onced/onced/internal/pki"
 )
 
 // minCommitRate is the rate, in bytes a second, at which a server may store an upload after its last byte.
@@ -43,7 +44,7 @@ func (t *stallTimeoutTransport) getOrCreateHTTPTransport(ctx context.Context) (*
 	}
 	inner.ResponseHeaderTimeout = 0
 	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" {
-		certificates, err := fsguard.Get(ctx, &t.guard, file, os.ReadFile)
+		certificates, err := fsguard.Get(ctx, &t.guard, file, pki.ReadPEM)
 		if err != nil {
 			return nil, permanentError{fmt.Errorf("cannot read AWS_CA_BUNDLE: %w", err)}
 		}

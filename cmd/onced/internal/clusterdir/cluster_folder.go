@@ -267,8 +267,8 @@ func (f Folder) Renew(hosts []string) (renewed []string, end time.Time, err erro
 
 // readCertAndKey reads base.crt and base.key.
 func readCertAndKey(base string) (p pki.Pair, err error) {
-	if p.Cert, err = os.ReadFile(base + ".crt"); err == nil {
-		p.Key, err = os.ReadFile(base + ".key")
+	if p.Cert, err = pki.ReadPEM(base + ".crt"); err == nil {
+		p.Key, err = pki.ReadPEM(base + ".key")
 	}
 	return p, err
 }

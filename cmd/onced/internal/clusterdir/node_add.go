@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/textfile"
 )
 
 // ArchiveFile has the variables of the archive, beside a node's settings. The operator writes it.
@@ -60,7 +61,7 @@ func (f Folder) AddNode(addr NodeAddress, j Join, invite func() error) (former s
 	}
 	addr.addEncryptionKeyFile(files, "", keys)
 
-	archive, err := os.ReadFile(filepath.Join(string(f), ArchiveFile))
+	archive, err := textfile.Read(filepath.Join(string(f), ArchiveFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", newFailedError(err)
 	}

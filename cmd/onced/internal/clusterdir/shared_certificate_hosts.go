@@ -22,7 +22,7 @@ func (f Folder) SharedHosts(members []string) (shared []string) {
 	first := true
 	for _, e := range entries {
 		dir := filepath.Join(string(f), e.Name())
-		cert, _ := os.ReadFile(pki.NodeFiles(filepath.Join(dir, "tls")).Cert)
+		cert, _ := pki.ReadPEM(pki.NodeFiles(filepath.Join(dir, "tls")).Cert)
 		hosts := pki.HostsIn(cert)
 		if len(hosts) == 0 {
 			continue

@@ -49,7 +49,7 @@ func TestAllExportFormatsGiveTheSameRows(t *testing.T) {
 		}
 		text := string(b)
 		little, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
-		big, _ := unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewEncoder().String(text)
+		big, _ := unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewEncoder().String(text)
 		for form, saved := range map[string]string{
 			"as it is": text, "BOM": "\ufeff" + text, "UTF-16LE": little, "UTF-16BE": big,
 			"CRLF": strings.ReplaceAll(text, "\n", "\r\n"), "CR": strings.ReplaceAll(text, "\n", "\r"),

@@ -7,9 +7,10 @@ import (
 	"io"
 	"slices"
 
-	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/runes"
 	"golang.org/x/text/transform"
+
+	"github.com/onced/onced/internal/textfile"
 )
 
 // maxRowBytes is the size of the largest row in bytes.
@@ -27,31 +28,28 @@ type lineReader struct {
 }
 
 func newLineReader(r io.Reader) (*lineReader, error) {
-	in := bufio.NewReader(r)
-	through := func(t transform.Transformer) { in = bufio.NewReader(transform.NewReader(in, t)) }
-	head, err := in.Peek(4)
-	switch {
-	case err != nil && !errors.Is(err, io.EOF):
-		return nil, err
-	case bytes.HasPrefix(head, []byte("\ufeff")):
-		_, _ = in.Discard(3)
-	case len(head) < 4:
-	case string(head) == "PK\x03\x04" || string(head) == "\xd0\xcf\x11\xe0" || string(head[:2]) == "\x1f\x8b":
+	in := bufio.NewReader(textfile.NewReader(r))
+	head, err := in.Peek(in.Size())
+	if isWorkbookOrArchive(head) {
 		return nil, errors.New("the file is a workbook or an archive: save it as CSV UTF-8, or unpack it")
-	case string(head[:2]) == "\xff\xfe" || head[1] == 0:
-		through(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder())
-	case string(head[:2]) == "\xfe\xff" || head[0] == 0:
-		through(unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewDecoder())
 	}
-	if head, err = in.Peek(in.Size()); err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
+
 	if i := bytes.IndexAny(head, "\r\n"); i >= 0 && i+1 < len(head) &&
 		!bytes.HasPrefix(bytes.TrimLeft(head[i:], "\r"), []byte("\n")) {
 		isCR := runes.Predicate(func(r rune) bool { return r == '\r' })
-		through(runes.If(isCR, runes.Map(func(rune) rune { return '\n' }), nil))
+		in = bufio.NewReader(transform.NewReader(in, runes.If(isCR, runes.Map(func(rune) rune { return '\n' }), nil)))
 	}
 	return &lineReader{in: in}, nil
+}
+
+// isWorkbookOrArchive knows zip and xlsx, xls, and gzip by their first bytes.
+func isWorkbookOrArchive(head []byte) bool {
+	return slices.ContainsFunc([]string{"PK\x03\x04", "\xd0\xcf\x11\xe0", "\x1f\x8b"}, func(magic string) bool {
+		return bytes.HasPrefix(head, []byte(magic))
+	})
 }
 
 func (r *lineReader) Read(p []byte) (n int, err error) {

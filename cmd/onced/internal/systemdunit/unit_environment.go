@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/internal/textfile"
 )
 
 // wordPattern matches a word of a unit's setting, which may have quoted parts.
@@ -67,7 +69,7 @@ func textOfUnitThatRuns(configFile string) string {
 	dropIns, _ := filepath.Glob(unit + ".d/*.conf")
 	var text strings.Builder
 	for _, file := range slices.Concat([]string{unit}, dropIns) {
-		content, _ := os.ReadFile(file)
+		content, _ := textfile.Read(file)
 		text.Write(content)
 		text.WriteString("\n")
 	}

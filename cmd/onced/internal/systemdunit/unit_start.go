@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/internal/textfile"
 )
 
 // dropInDirs are the usual ones of systemd.unit(5). Of two drop-ins with one name, that in the later directory counts.
@@ -36,11 +38,11 @@ func ResolveStart(unit, text string, locate func(path string) string) (Start, er
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(dropIns)) {
-		content, err := os.ReadFile(dropIns[name])
+		content, err := textfile.Read(dropIns[name])
 		if err != nil {
 			return Start{}, err
 		}
-		text += "\n" + strings.TrimPrefix(string(content), "\ufeff")
+		text += "\n" + string(content)
 	}
 	return resolveStartOfText(unit, text, func(path string) ([]byte, error) { return os.ReadFile(locate(path)) })
 }
