@@ -111,10 +111,7 @@ func (w *logIndexWitness) save() error {
 	}
 	b, err := json.Marshal(nodes, json.Deterministic(true))
 	if err == nil {
-		err = fsowner.WriteFile(w.path+".new", b)
-	}
-	if err == nil {
-		err = os.Rename(w.path+".new", w.path)
+		err = fsowner.ReplaceFile(w.path, b, fsowner.ReplaceOptions{Sync: fsowner.SyncNothing, Mode: 0o600, DraftPath: w.path + ".new"})
 	}
 	if err == nil {
 		w.saved = nodes

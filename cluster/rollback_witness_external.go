@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/fsowner"
@@ -285,35 +284,27 @@ func (ext *externalWitnessFile) write(ctx context.Context, entries map[string]ex
 	}
 
 	// A call that hangs on a former mount may go on much later. So it has a file of its own, and renames nothing.
-	dir, temporary := filepath.Dir(ext.path), ext.path+"."+rand.Text()+".new"
-	err = ext.guard.Do(ctx, ext.path, func() error {
+	dir := filepath.Dir(ext.path)
+	var draft *fsowner.Draft
+	err = ext.guard.Do(ctx, ext.path, func() (err error) {
 		if ext.source == sourceBackupDir {
 			if err := fsowner.MkdirAll(dir, 0o700); err != nil {
 				return err
 			}
 		}
-		f, err := fsowner.CreateNew(temporary)
-		if err != nil {
-			return err
-		}
-		_, err = f.Write(text)
-		if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-			_ = os.Remove(temporary)
-			return err
-		}
-		return nil
+		draft, err = fsowner.WriteDraft(ext.path, text, fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly, Mode: 0o600})
+		return err
 	})
 	if err != nil {
 		return err
 	}
 
 	return ext.guard.Do(ctx, ext.path, func() error {
-		if err := os.Rename(temporary, ext.path); err != nil {
-			_ = os.Remove(temporary)
+		if err := draft.Commit(); err != nil {
 			return err
 		}
 		if durably {
-			_ = storage.SyncDir(dir) // some network file systems have no such call
+			_ = fsowner.SyncDir(os.Open, dir) // some network file systems have no such call
 		}
 		return nil
 	})

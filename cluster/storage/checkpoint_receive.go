@@ -141,7 +141,7 @@ func unpackCheckpoint(r io.Reader, dir string) error {
 		}
 		return errors.Join(err, f.Sync(), f.Close())
 	})
-	return errors.Join(err, SyncDir(dir))
+	return errors.Join(err, fsowner.SyncDir(os.Open, dir))
 }
 
 // verifyAndAcceptCheckpoint checks the state in dir, which must include index, and makes it the newest.
@@ -155,7 +155,7 @@ func (s *States) verifyAndAcceptCheckpoint(dir string, index uint64) (*verifiedR
 	}
 	number, err := s.nextStateDirNumber()
 	if err == nil {
-		err = errors.Join(os.Rename(dir, s.stateDirPath(number)), SyncDir(s.dir))
+		err = errors.Join(os.Rename(dir, s.stateDirPath(number)), fsowner.SyncDir(os.Open, s.dir))
 	}
 	return &verifiedReceivedCheckpoint{number, keyFilter}, err
 }

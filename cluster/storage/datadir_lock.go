@@ -2,9 +2,7 @@ package storage
 
 import (
 	"context"
-	"errors"
 	"hash/crc32"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -42,13 +40,4 @@ func Lock(dir string) (unlock func() error, err error) {
 	}
 	fsowner.Inherit(l.Path())
 	return l.Close, nil
-}
-
-// SyncDir makes the names in a directory survive a power cut.
-func SyncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

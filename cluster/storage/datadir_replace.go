@@ -141,7 +141,7 @@ func moveReplacementIntoDataDir(dir string) error {
 		return err
 	}
 
-	if err := SyncDir(dir); err != nil { // from here on the old parts are removed
+	if err := fsowner.SyncDir(os.Open, dir); err != nil { // from here on the old parts are removed
 		return err
 	}
 	for _, part := range parts {
@@ -157,7 +157,7 @@ func moveReplacementIntoDataDir(dir string) error {
 		}
 	}
 
-	if err := SyncDir(dir); err != nil {
+	if err := fsowner.SyncDir(os.Open, dir); err != nil {
 		return err
 	}
 	return os.RemoveAll(from)
@@ -167,7 +167,7 @@ func moveReplacementIntoDataDir(dir string) error {
 func syncDirRecursively(dir string) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err == nil {
-			err = SyncDir(path) // works for files, too
+			err = fsowner.SyncDir(os.Open, path) // works for files, too
 		}
 		return err
 	})

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/onced/onced/internal/fsowner"
 )
 
 // isDiskFullError reports whether err means that the disk is full.
@@ -70,7 +72,7 @@ func (fs *diskFullAwareFS) Create(name string, c vfs.DiskWriteCategory) (f vfs.F
 	if strings.HasPrefix(fs.PathBase(name), "marker.") {
 		// pebble's marker file says which list of files is valid. pebble has not synced the name of that list:
 		// after a power cut there could be such a file without it.
-		if err := syncFolder(fs, fs.PathDir(name)); err != nil {
+		if err := fsowner.SyncDir(fs.OpenDir, fs.PathDir(name)); err != nil {
 			return nil, err
 		}
 	}

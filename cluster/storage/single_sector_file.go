@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/onced/onced/internal/fsowner"
 )
 
 const (
@@ -85,19 +87,11 @@ func createSectorFile(files vfs.FS, path string) error {
 		return err
 	}
 	for _, name := range []string{dir, files.PathDir(dir)} {
-		if err := syncFolder(files, name); err != nil {
+		if err := fsowner.SyncDir(files.OpenDir, name); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func syncFolder(files vfs.FS, name string) error {
-	d, err := files.OpenDir(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 func encodeSector(content []byte) (b [sectorLen]byte) {

@@ -311,5 +311,5 @@ func writeMetaChecksum(dir string, sum []byte) error {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return SyncDir(dir)
+	return fsowner.SyncDir(os.Open, dir)
 }

@@ -63,7 +63,7 @@ func (c auditCursor) save(path string) error {
 	}
 	text, err := json.Marshal(c)
 	if err == nil {
-		err = fsowner.ReplaceFile(path, append(text, '\n'))
+		err = fsowner.ReplaceFile(path, append(text, '\n'), fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly})
 	}
 	if err != nil {
 		return &exitError{

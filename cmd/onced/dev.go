@@ -276,7 +276,8 @@ func loadDevPort(dir string, nodes int) (int, error) {
 func saveDevPort(dir string, nodes, port int) error {
 	err := fsowner.MkdirAll(dir, 0o700)
 	if err == nil {
-		err = fsowner.ReplaceFile(filepath.Join(dir, devPortFile), fmt.Appendf(nil, "nodes %d port %d\n", nodes, port))
+		err = fsowner.ReplaceFile(filepath.Join(dir, devPortFile), fmt.Appendf(nil, "nodes %d port %d\n", nodes, port),
+			fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly})
 	}
 	if err != nil {
 		return startRefusedErrorf("--data-dir: %v", err)

@@ -68,7 +68,7 @@ func (b *segmentBookmark) save(owner Owner, end logPosition) error {
 	}
 	b.savedAt = time.Now()
 	text, _ := json.Marshal(next) // it has only strings and integers
-	if err := fsowner.ReplaceFile(b.path, append(text, '\n')); err != nil {
+	if err := fsowner.ReplaceFile(b.path, append(text, '\n'), fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly}); err != nil {
 		return err
 	}
 	b.stored = next

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/fsowner"
 )
@@ -68,7 +67,7 @@ func (w atomicBackupWriter) writeAndVerify(
 	if err := w.guard.Do(ctx, dir, func() error { return os.Rename(part.Name(), path) }); err != nil {
 		return nil, err
 	}
-	return info, w.guard.Do(ctx, dir, func() error { return storage.SyncDir(dir) })
+	return info, w.guard.Do(ctx, dir, func() error { return fsowner.SyncDir(os.Open, dir) })
 }
 
 // throttledFile is a file that calls throttle before each read and write. It is synced after every

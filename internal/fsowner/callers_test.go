@@ -11,7 +11,7 @@ import (
 
 // One file that is created in another way is enough to keep a node from starting.
 func TestDataBackupsAndArchivesAreCreatedThroughThisPackage(t *testing.T) {
-	creates := regexp.MustCompile(`\bos\.(Create|CreateTemp|Mkdir|MkdirAll|MkdirTemp|WriteFile|O_CREATE)\b|\brenameio\.|[=(] ?vfs\.Default[)\n]`)
+	creates := regexp.MustCompile(`\bos\.(Create|CreateTemp|Mkdir|MkdirAll|MkdirTemp|WriteFile|O_CREATE)\b|[=(] ?vfs\.Default[)\n]`)
 	read := 0
 	for _, dir := range []string{"../../cluster", "../backup", "../archive", "../../cmd/onced/internal/server"} {
 		mustSucceed(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {

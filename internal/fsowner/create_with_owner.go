@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-
-	"github.com/google/renameio/v2"
 )
 
 // Mkdir is os.Mkdir with Inherit.
@@ -69,35 +67,4 @@ func CreateTemp(dir, pattern string) (*os.File, error) {
 		Inherit(f.Name())
 	}
 	return f, err
-}
-
-// WriteFile writes content to a file from Create. It does not sync.
-func WriteFile(path string, content []byte) error {
-	f, err := Create(path)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	return errors.Join(err, f.Close())
-}
-
-// ReplaceFile replaces a file atomically: it writes and syncs a new one beside it, and renames that.
-// It keeps the permissions of the replaced file, and does not sync the directory. Root also keeps the
-// file's owner, unless Inherit gives it another.
-func ReplaceFile(path string, content []byte) error {
-	f, err := renameio.NewPendingFile(path,
-		renameio.WithTempDir(filepath.Dir(path)), renameio.WithPermissions(0o600), renameio.WithExistingPermissions())
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Cleanup() }()
-	if isRootInOtherUsersDir(path) {
-		Inherit(f.Name())
-	} else {
-		copyOwnerOfReplacedFile(f.File, path)
-	}
-	if _, err := f.Write(content); err != nil {
-		return err
-	}
-	return f.CloseAtomicallyReplace()
 }

@@ -30,7 +30,7 @@ func TestRootWithoutCapabilitiesWarnsOnceAndStillCreatesFiles(t *testing.T) {
 			dir, warnings := newUserOwnedDir(t), collectWarnings(t)
 			mustSucceed(t, os.Chmod(dir, 0o777))
 			mustSucceed(t, runWithoutLinuxCapability(capability, func() error {
-				return errors.Join(MkdirAll(dir+"/a", 0o700), WriteFile(dir+"/a/file", nil), ReplaceFile(dir+"/file", nil))
+				return errors.Join(MkdirAll(dir+"/a", 0o700), createFile(dir+"/a/file", nil), ReplaceFile(dir+"/file", nil, ReplaceOptions{}))
 			}))
 			assertOwner(t, rootOwner, dir+"/a", dir+"/a/file", dir+"/file")
 			if len(*warnings) != 1 || !strings.Contains((*warnings)[0], dir) {

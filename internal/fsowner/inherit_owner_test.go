@@ -59,10 +59,10 @@ func TestWhatRootCreatesGetsTheOwnerOfItsDirectory(t *testing.T) {
 	dir, warnings := newUserOwnedDir(t), collectWarnings(t)
 	temporary, err := CreateTemp(dir, "temporary")
 	mustSucceed(t, err, temporary.Close())
-	mustSucceed(t, Mkdir(dir+"/one", 0o700), MkdirAll(dir+"/a/b/c/", 0o700), WriteFile(dir+"/a/written", nil), ReplaceFile(dir+"/replaced", nil))
+	mustSucceed(t, Mkdir(dir+"/one", 0o700), MkdirAll(dir+"/a/b/c/", 0o700), createFile(dir+"/a/written", nil), ReplaceFile(dir+"/replaced", nil, ReplaceOptions{}))
 	assertOwner(t, userOwner, temporary.Name(), dir+"/one", dir+"/a", dir+"/a/b", dir+"/a/b/c", dir+"/a/written", dir+"/replaced")
 	t.Chdir(dir)
-	mustSucceed(t, WriteFile("relative", nil))
+	mustSucceed(t, createFile("relative", nil))
 	assertOwner(t, userOwner, "relative")
 	if len(*warnings) > 0 {
 		t.Errorf("creating files as root warned %q, want no warnings", *warnings)
@@ -71,13 +71,13 @@ func TestWhatRootCreatesGetsTheOwnerOfItsDirectory(t *testing.T) {
 
 func TestExistingDirectoriesKeepTheirOwners(t *testing.T) {
 	dir := newUserOwnedDir(t)
-	mustSucceed(t, os.Mkdir(dir+"/roots", 0o700), MkdirAll(dir+"/roots", 0o700), MkdirAll(dir+"/roots/a", 0o700), WriteFile(dir+"/roots/file", nil))
+	mustSucceed(t, os.Mkdir(dir+"/roots", 0o700), MkdirAll(dir+"/roots", 0o700), MkdirAll(dir+"/roots/a", 0o700), createFile(dir+"/roots/file", nil))
 	assertOwner(t, rootOwner, dir+"/roots", dir+"/roots/a", dir+"/roots/file")
 }
 
 func TestFileInAStickyDirectoryStaysOwnedByRoot(t *testing.T) {
 	dir := newUserOwnedDir(t)
-	mustSucceed(t, os.Chmod(dir, 0o777|os.ModeSticky), WriteFile(dir+"/backup", nil))
+	mustSucceed(t, os.Chmod(dir, 0o777|os.ModeSticky), createFile(dir+"/backup", nil))
 	assertOwner(t, rootOwner, dir+"/backup")
 }
 
@@ -95,7 +95,7 @@ func TestSetgidIsKept(t *testing.T) {
 func TestAReplacedFileKeepsItsOwnerInADirectoryOfRoot(t *testing.T) {
 	dir := newUserOwnedDir(t)
 	file := dir + "/identity"
-	mustSucceed(t, WriteFile(file, nil), os.Chown(dir, 0, testGID), ReplaceFile(file, []byte("new")))
+	mustSucceed(t, createFile(file, nil), os.Chown(dir, 0, testGID), ReplaceFile(file, []byte("new"), ReplaceOptions{}))
 	assertOwner(t, userOwner, file)
 }
 
@@ -110,7 +110,7 @@ func TestTargetsOfLinksKeepTheirOwnerAndContent(t *testing.T) {
 	for _, name := range []string{"file", "folder", "folder/", "hard", "new"} {
 		Inherit(dir + "/" + name)
 	}
-	mustSucceed(t, MkdirAll(dir+"/folder/below", 0o700), WriteFile(dir+"/file", []byte("other")))
+	mustSucceed(t, MkdirAll(dir+"/folder/below", 0o700), createFile(dir+"/file", []byte("other")))
 	assertOwner(t, rootOwner, elsewhere, secret, linked, elsewhere+"/below")
 	assertOwner(t, userOwner, dir+"/new", dir+"/file")
 	if got, _ := os.ReadFile(secret); string(got) != "kept" || len(*warnings) > 0 {
@@ -121,7 +121,7 @@ func TestTargetsOfLinksKeepTheirOwnerAndContent(t *testing.T) {
 // A data directory is often a link to a mount.
 func TestOwnerIsInheritedThroughASymlinkedDirectory(t *testing.T) {
 	dir, link := newUserOwnedDir(t), filepath.Join(t.TempDir(), "data")
-	mustSucceed(t, os.Symlink(dir, link), WriteFile(link+"/file", nil))
+	mustSucceed(t, os.Symlink(dir, link), createFile(link+"/file", nil))
 	assertOwner(t, userOwner, dir+"/file")
 }
 
@@ -134,4 +134,14 @@ func TestAFileOfAThirdUserCausesAWarning(t *testing.T) {
 	if len(*warnings) != 1 {
 		t.Errorf("Inherit of a third user's file warned %q, want one warning", *warnings)
 	}
+}
+
+func createFile(path string, content []byte) error {
+	f, err := Create(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = f.Write(content)
+	return err
 }

@@ -26,8 +26,8 @@ var allowedImports = map[string][]string{
 	"cmd/onced/internal/listen":        {"internal/sleep"},
 	"cmd/onced/internal/consoleproxy":  {"idem", "internal/netaddr"},
 	"cmd/onced/internal/systemdunit":   {"internal/textfile"},
-	"cmd/onced/internal/hostinstall":   {"cluster", "cmd/onced/internal/gatewayserver", "internal/apicall", "internal/sleep", "cmd/onced/internal/systemdunit", "internal/build", "internal/encryption", "internal/fsguard", "internal/netaddr", "internal/pki", "internal/textfile"},
-	"cmd/onced/internal/gatewayserver": {"cmd/onced/internal/listen", "cmd/onced/internal/draining", "gateway", "client", "idem", "internal/cmdline", "internal/textfile", "internal/webhook", "internal/pki", "internal/fsguard", "internal/timeouts"},
+	"cmd/onced/internal/hostinstall":   {"cluster", "cmd/onced/internal/gatewayserver", "internal/apicall", "internal/sleep", "cmd/onced/internal/systemdunit", "internal/build", "internal/encryption", "internal/fsguard", "internal/netaddr", "internal/pki", "internal/textfile", "internal/fsowner"},
+	"cmd/onced/internal/gatewayserver": {"cmd/onced/internal/listen", "cmd/onced/internal/draining", "gateway", "client", "idem", "internal/cmdline", "internal/textfile", "internal/webhook", "internal/pki", "internal/fsguard", "internal/timeouts", "internal/fsowner"},
 	"internal/oldrelease":              {},
 	"internal/pki":                     {"internal/fsguard", "internal/textfile"},
 	"internal/textfile":                {},
@@ -63,7 +63,7 @@ var allowedImports = map[string][]string{
 	"internal/memnode":                 {"idem", "fsm"},
 	"internal/bench":                   {"idem", "internal/pki", "internal/timeouts"},
 	"internal/build":                   {},
-	"internal/lab/chaos":               {"idem", "client", "internal/pki", "internal/localcluster", "internal/encryption", "internal/lab/cgroup", "internal/lab/surge", "internal/lab/locals3", "internal/lab/svg", "internal/lab/linkdelay"},
+	"internal/lab/chaos":               {"idem", "client", "internal/pki", "internal/localcluster", "internal/encryption", "internal/lab/cgroup", "internal/lab/surge", "internal/lab/locals3", "internal/lab/svg", "internal/lab/linkdelay", "internal/fsowner"},
 	"internal/lab/testio":              {},
 	"internal/lab/svg":                 {},
 	"internal/lab/cgroup":              {},
@@ -77,7 +77,7 @@ var allowedImports = map[string][]string{
 	"internal/lab/randomlog":           {"fsm"},
 	"cmd/onced":                        {"internal/errcode", "internal/barerefusal", "idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "cmd/onced/internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "cmd/onced/internal/server", "cmd/onced/internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "cmd/onced/internal/listen", "cmd/onced/internal/systemdunit", "cmd/onced/internal/consoleproxy", "cmd/onced/internal/logqueue", "cmd/onced/internal/outcomefile", "cmd/onced/internal/reconcile", "internal/encryption", "internal/triage", "internal/archive", "internal/fsguard", "internal/history", "internal/fsowner", "cmd/onced/internal/execchild", "cmd/onced/internal/hostinstall", "internal/timeouts"},
 	"cmd/onced-chaos":                  {"internal/build", "internal/lab/chaos", "internal/lab/docblock", "internal/cmdline", "internal/lab/surge"},
-	"tools":                            {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/lab/docblock", "internal/lab/svg", "internal/oldrelease", "internal/localcluster", "internal/sleep"},
+	"tools":                            {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/lab/docblock", "internal/lab/svg", "internal/oldrelease", "internal/localcluster", "internal/sleep", "internal/fsowner"},
 	"test":                             {"idem", "fsm", "cluster", "httpapi", "client", "oncedtest", "internal/localcluster", "internal/triage"},
 	// What a reader copies: a program of its own that links the client or the
 	// middleware.

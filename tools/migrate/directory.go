@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/oldrelease"
 )
 
@@ -198,7 +198,7 @@ func (d directory) chownAndSync(tree string) error {
 			err = os.Lchown(path, int(owner.Uid), int(owner.Gid))
 		}
 		if err == nil && entry.Type() != fs.ModeSymlink {
-			err = storage.SyncDir(path) // works for files, too
+			err = fsowner.SyncDir(os.Open, path) // works for files, too
 		}
 		return err
 	})
@@ -222,14 +222,14 @@ func (d directory) write(name string, b []byte) error {
 	if err := renameAndSync(draft, d.path(name)); err != nil {
 		return err
 	}
-	return storage.SyncDir(string(d))
+	return fsowner.SyncDir(os.Open, string(d))
 }
 
 func renameAndSync(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return errors.Join(storage.SyncDir(filepath.Dir(to)), storage.SyncDir(filepath.Dir(from)))
+	return errors.Join(fsowner.SyncDir(os.Open, filepath.Dir(to)), fsowner.SyncDir(os.Open, filepath.Dir(from)))
 }
 
 func fileDigest(file string) (string, error) {

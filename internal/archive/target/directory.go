@@ -119,7 +119,7 @@ func mkdirDurably(folder string) error {
 	}
 	for folder != filepath.Dir(folder) {
 		folder = filepath.Dir(folder)
-		err := syncFolder(folder)
+		err := syncFolderIfSupported(folder)
 		if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EROFS) {
 			return err
 		}
@@ -131,16 +131,11 @@ func renameDurably(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return syncFolder(filepath.Dir(to))
+	return syncFolderIfSupported(filepath.Dir(to))
 }
 
-func syncFolder(folder string) error {
-	f, err := os.Open(folder)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	err = f.Sync()
+func syncFolderIfSupported(folder string) error {
+	err := fsowner.SyncDir(os.Open, folder)
 	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 		return nil // some network file systems have no such call
 	}
@@ -259,7 +254,7 @@ func (d *directoryTarget) Delete(ctx context.Context, name string) error {
 		if err := os.Remove(file); err != nil {
 			return err
 		}
-		return syncFolder(filepath.Dir(file))
+		return syncFolderIfSupported(filepath.Dir(file))
 	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/onced/onced/internal/fsowner"
 )
 
 // loopDisk is a node's own file system: ext4 in a file, on a loop device, mounted where
@@ -150,7 +152,7 @@ func (d *loopDisk) writeSyncedAndUnsyncedCanary(name string) error {
 		_, err = f.WriteString(strings.Repeat(name, 100))
 		if err == nil && sync {
 			if err = f.Sync(); err == nil {
-				err = syncDirectory(d.mount)
+				err = fsowner.SyncDir(os.Open, d.mount)
 			}
 		}
 		if err := errors.Join(err, f.Close()); err != nil {
@@ -181,14 +183,6 @@ func (d *loopDisk) lostCanaryBytes(name string) (int, error) {
 		return 0, nil
 	}
 	return len(want) - len(b), nil
-}
-
-func syncDirectory(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // freeze blocks every write to d, and thaw releases them.

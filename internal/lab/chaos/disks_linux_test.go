@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -74,7 +75,7 @@ func TestSkippedSyncLosesDataInAPowerCut(t *testing.T) {
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := syncDirectory(d.mount); err != nil {
+		if err := fsowner.SyncDir(os.Open, d.mount); err != nil {
 			t.Fatal(err)
 		}
 

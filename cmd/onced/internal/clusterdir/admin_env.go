@@ -48,5 +48,5 @@ func (e AdminEnv) SetLineage(lineage string) error {
 	} else {
 		text = append(append(append(bytes.TrimRight(text, "\n"), '\n'), line...), '\n')
 	}
-	return fsowner.ReplaceFile(string(e), text)
+	return fsowner.ReplaceFile(string(e), text, fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly})
 }

@@ -280,10 +280,7 @@ func writeFilesAtomically(dir string, files map[string][]byte) error {
 		file := filepath.Join(dir, name)
 		err := fsowner.MkdirAll(filepath.Dir(file), 0o700)
 		if err == nil {
-			err = fsowner.WriteFile(file+".new", content)
-		}
-		if err == nil {
-			err = os.Rename(file+".new", file)
+			err = fsowner.ReplaceFile(file, content, fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly, Mode: 0o600, DraftPath: file + ".new"})
 		}
 		if err != nil {
 			return newFailedError(err)

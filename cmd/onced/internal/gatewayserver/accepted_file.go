@@ -1,7 +1,6 @@
 package gatewayserver
 
 import (
-	"cmp"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
@@ -13,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/onced/onced/internal/fsowner"
 )
 
 // A state directory has one file accepted-DIGEST.toml: a comment with JSON, and below it the text of the last
@@ -88,47 +89,43 @@ func (f *acceptedFile) read() error {
 	return nil
 }
 
-// writeDraft writes f into dir durably, under a name that no start reads.
-func (f *acceptedFile) writeDraft(dir string) (path string, err error) {
+// writeDraft writes f durably beside path, under a name that no start reads.
+func (f *acceptedFile) writeDraft(path string) (*fsowner.Draft, error) {
 	header, err := json.Marshal(f, json.Deterministic(true), jsontext.AllowInvalidUTF8(true))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	path = filepath.Join(dir, acceptedFileDraft)
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return "", err
-	}
-	_, err = fmt.Fprintf(file, "%s%s\n%s", acceptedFileHeader, header, f.Text)
-	return path, cmp.Or(err, file.Sync(), file.Close())
+	return fsowner.WriteDraft(path, fmt.Appendf(nil, "%s%s\n%s", acceptedFileHeader, header, f.Text),
+		fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly, Mode: 0o600, DraftPath: filepath.Join(filepath.Dir(path), acceptedFileDraft)})
 }
 
-// save puts f in the place of the file that dir has. At each moment, dir has one whole file.
+func (f *acceptedFile) pathIn(dir string) string {
+	return filepath.Join(dir, "accepted-"+f.Digest+".toml")
+}
+
+// save puts f in the place of the file that dir has, and then gives it its own name. At each moment, dir
+// has one whole file.
 func (f *acceptedFile) save(dir string) error {
-	draft, err := f.writeDraft(dir)
-	if err != nil {
-		return err
-	}
 	former, err := readAcceptedFile(dir)
 	if err != nil {
 		return err
 	}
+	path := f.pathIn(dir)
 	if former != nil {
-		if err := os.Rename(draft, former.path); err != nil {
-			return err
-		}
-		draft = former.path
-	}
-	if err := os.Rename(draft, filepath.Join(dir, "accepted-"+f.Digest+".toml")); err != nil {
-		return err
+		path = former.path
 	}
 
-	opened, err := os.Open(dir)
+	draft, err := f.writeDraft(path)
 	if err != nil {
 		return err
 	}
-	defer opened.Close()
-	return opened.Sync()
+	if err := draft.Commit(); err != nil {
+		return err
+	}
+	if err := os.Rename(path, f.pathIn(dir)); err != nil {
+		return err
+	}
+	return fsowner.SyncDir(os.Open, dir)
 }
 
 // permitFor returns the value of --allow-route-changes with which next may replace f. It covers the time of the

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"strings"
 
 	"github.com/onced/onced/internal/fsguard"
@@ -84,11 +83,12 @@ func (c *Config) checkAgainstAccepted(accepted *acceptedFile, dir string) (warni
 	}
 
 	// Without its copy, a later start could go back to the old file, and lose the keys of the new one.
-	draft, err := (&acceptedFile{configSnapshot: next}).writeDraft(dir)
+	trial := &acceptedFile{configSnapshot: next}
+	draft, err := trial.writeDraft(trial.pathIn(dir))
 	if err != nil {
 		return nil, &ConfigError{"the file could not be saved as accepted: " + err.Error(), "make " + dir + " writable, and try again"}
 	}
-	_ = os.Remove(draft)
+	draft.Discard()
 	return append(result.optOuts, result.unsafe...), nil
 }
 

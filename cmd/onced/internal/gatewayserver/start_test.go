@@ -336,7 +336,7 @@ func TestRun_ServesOnlyTheAcceptedFileWhileNoCopyCanBeSaved(t *testing.T) {
 	h.wantPayment("/pay", 1, "")
 	permit := findPermit(t, h.reload(payInOther).Hint)
 	blocker := filepath.Join(h.stateDir, acceptedFileDraft)
-	if err := os.Mkdir(blocker, 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(blocker, "content"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 
@@ -348,7 +348,7 @@ func TestRun_ServesOnlyTheAcceptedFileWhileNoCopyCanBeSaved(t *testing.T) {
 	h.restart(payInShop)
 	h.wantPayment("/pay", 1, "")
 
-	os.Remove(blocker)
+	os.RemoveAll(blocker)
 	h.reload(payAndTip)
 	h.wantPayment("/tip", 2, "")
 	h.restart(payInShop)

@@ -9,6 +9,8 @@ import (
 	"path"
 	"reflect"
 	"syscall"
+
+	"github.com/onced/onced/internal/fsowner"
 )
 
 // writeSystemFile replaces a file of root's.
@@ -40,7 +42,7 @@ func writeSettingsFile(dir, name string, content []byte, owner *account) error {
 	}
 	for parent := name; parent != "."; {
 		parent = path.Dir(parent)
-		if err := errors.Join(root.Lchown(parent, owner.uid, owner.gid), syncDirectory(root, parent)); err != nil {
+		if err := errors.Join(root.Lchown(parent, owner.uid, owner.gid), fsowner.SyncDir(root.Open, parent)); err != nil {
 			return err
 		}
 	}
@@ -50,32 +52,10 @@ func writeSettingsFile(dir, name string, content []byte, owner *account) error {
 // replaceFile puts a file in place by a rename, durably. The temporary name is fixed, so that the next run
 // removes what a killed one has left.
 func replaceFile(root *os.Root, name string, content []byte, mode fs.FileMode, owner *account) error {
-	temporary := path.Join(path.Dir(name), "."+path.Base(name)+".onced-new")
-	if err := root.Remove(temporary); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	file, err := root.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-
-	_, err = file.Write(content)
-	if err := errors.Join(err, file.Chown(owner.uid, owner.gid), file.Chmod(mode), file.Sync(), file.Close()); err != nil {
-		_ = root.Remove(temporary)
-		return err
-	}
-	if err := root.Rename(temporary, name); err != nil {
-		return err
-	}
-	return syncDirectory(root, path.Dir(name))
-}
-
-func syncDirectory(root *os.Root, name string) error {
-	dir, err := root.Open(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return fsowner.ReplaceFile(name, content, fsowner.ReplaceOptions{
+		Root: root, Mode: mode, UID: owner.uid, GID: owner.gid,
+		DraftPath: path.Join(path.Dir(name), "."+path.Base(name)+".onced-new"),
+	})
 }
 
 // walkTree visits dir and everything in it, and follows no link in it.
@@ -122,7 +102,7 @@ func renameFolderForShredding(f *folderFacts) error {
 	if err := parent.Rename(path.Base(f.path), path.Base(f.leftoverPath())); err != nil {
 		return err
 	}
-	return syncDirectory(parent, ".")
+	return fsowner.SyncDir(parent.Open, ".")
 }
 
 // shredTree overwrites all files in dir, because any of them may hold a secret, and deletes dir.
