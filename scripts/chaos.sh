@@ -19,8 +19,6 @@
 #   scripts/chaos.sh matrix      about ten minutes: one node stays sick, in every way, and
 #                                writes must go on; as root; PARALLEL (6) cells at once
 #   scripts/chaos.sh matrix-ci   a minute: three of those cells: the leader's reads, syncs and port
-#   scripts/chaos.sh matrix-compare  four minutes: a sick leader in onced and in etcd, in
-#                                one table; as root; ETCD names the program, or PATH has it
 #   scripts/chaos.sh overlap     50 minutes: 300 faults and the matrix, while log entries overlap
 #                                as between distant nodes; as root
 #   scripts/chaos.sh far         two minutes with one node 300 ms away, under a steady load: its links
@@ -234,14 +232,6 @@ matrix-surge)
 matrix-ci)
 	$root || { echo "chaos: the matrix needs root" >&2 && exit 2; }
 	matrix reads/hanging/leader syncs/slow/leader peer-port/hanging/leader
-	;;
-matrix-compare)
-	$root || { echo "chaos: the comparison needs root" >&2 && exit 2; }
-	need_root_tools
-	etcd=${ETCD:-$(scripts/etcd.sh)}
-	if [ "${WRITE:-}" = 1 ]; then set -- "$@" --update-doc "$page#matrix-compare"; fi
-	proof "$work/onced-chaos" compare --etcd "$etcd" "${@:2}"
-	faults=$(figure faults)
 	;;
 long)
 	for part in ${PART:-$long_parts}; do

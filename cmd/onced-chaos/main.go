@@ -72,7 +72,7 @@ program, or else the one in PATH.`,
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 
 	onced := root.PersistentFlags().String("onced", "", "the onced program to test (default: beside this program, or in PATH)")
-	root.AddCommand(runCommand(onced), matrixCommand(onced), compareCommand(onced), damageCommand(onced),
+	root.AddCommand(runCommand(onced), matrixCommand(onced), damageCommand(onced),
 		faultsCommand(), checkCommand(), ledgerCommand(), surgeCallersCommand(), summaryRowCommand())
 	cmdline.AcceptDays(root)
 
