@@ -2,14 +2,9 @@
 # Runs the benchmark of tools/bench on this machine, and writes each whole table into
 # the README.md beside its code, and the main figures into docs/reference/benchmarks.md. Compare only figures from the same run.
 # Usage: scripts/bench.sh PART... [FLAGS]            --help lists both
-#        scripts/bench.sh release COMMIT [FLAGS]     the parts guard and replay, against a release
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-if [ "${1:-}" = release ]; then
-	released=$(scripts/released.sh "${2:?name the commit of a release}")
-	set -- guard replay --against "$released/onced" "${@:3}"
-fi
 commit=$(scripts/code-commit.sh)
 go build -o bin/ ./cmd/onced
 go build -C tools/bench -o "$PWD/bin/bench" .
@@ -20,7 +15,7 @@ while [ $# -gt 0 ] && [[ $1 != -* ]]; do
 	shift
 done
 bench=(bin/bench "${parts[@]}" --commit "$commit" --document docs/reference/benchmarks.md "$@")
-if [[ " ${parts[*]} " =~ \ (archive|backup)\  && " $* " != *" --baseline"* ]]; then
+if [[ " ${parts[*]} " == *" archive "* && " $* " != *" --baseline"* ]]; then
 	released=$(scripts/released.sh 1c407dd)
 	bench+=(--baseline "$released/onced")
 fi

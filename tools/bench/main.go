@@ -31,7 +31,6 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
   peers     these parts, in 20 minutes: %s
             They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql and nginx,
             and the runtimes of scripts/require-runtimes.sh.
-  diom      beside Svix Diom, which you build from its source; 3 minutes
   distance  latency beside etcd, with 0.3 to 40 ms between the nodes and slow syncs; 8 minutes.
             It needs strace, and keeps its data in /dev/shm. --against adds a third system.
   responses large responses over long links, and beside small operations; 4 minutes
@@ -51,35 +50,24 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
   sizing    measures nothing. As every run does, it calculates the tables of
             docs/run/sizing.md, and draws the chart of docs/reference/benchmarks.md
 
-These have a load that does not wait. All but profile need root and control groups of version 1.
+These have a load that does not wait. They need root and control groups of version 1.
 
-  surge            these parts, in 8 minutes: %s
-  surge-languages  these parts, in 15 minutes: %s
-  fleets           many separate connections, in about 15 minutes: %s
-  fleets-compared  those that are meant for --against, in about 7 minutes with it: %s
-  workers          many callers on one Go client, meant for --against, in about 20 minutes with it: %s
-  goodput          goodput against offered load, beside etcd; 7 minutes
-  gateway-memory   a gateway under twice its capacity; 5 minutes
-  profile          CPU profiles of the nodes, the callers and a gateway, into --profiles; 30 seconds
+  surge     these parts, in 8 minutes: %s
+  fleets    many separate connections, in about 15 minutes: %s
+  goodput   goodput against offered load, beside etcd; 7 minutes
 
 To compare any part with a release: --against "$(scripts/released.sh COMMIT)/onced".
 All other data goes to TMPDIR, which must be on a disk.
 
 `
 
-// partGroups are names for several parts, or other names for one.
+// partGroups are names for several parts.
 var partGroups = map[string][]string{
-	"peers":   peers.UsualParts(),
-	"targets": append(peers.UsualParts(), "steady"),
-	"secure":  {"tls"},
-	"backup":  {"archive"},
-	"large":   {"depth", "count", "bytes"},
+	"peers": peers.Parts(),
+	"large": {"depth", "count", "bytes"},
 
-	"surge":           scenes.GoSurgeParts(),
-	"surge-languages": scenes.LanguageSurgeParts(),
-	"fleets":          scenes.FleetParts(),
-	"fleets-compared": scenes.ComparedFleetParts(),
-	"workers":         scenes.SharedClientParts(),
+	"surge":  scenes.SurgeParts(),
+	"fleets": scenes.FleetParts(),
 }
 
 func main() {
@@ -91,9 +79,6 @@ func main() {
 }
 
 func run(args []string) error {
-	if slices.Equal(args, []string{peers.EchoCommand}) {
-		return peers.ServeEcho()
-	}
 	if slices.Equal(args, []string{delay.SyncProbeCommand}) {
 		return delay.PrintSyncTime()
 	}
@@ -132,10 +117,8 @@ func run(args []string) error {
 func parseArguments(args []string) (o setup.Options, parts []string, err error) {
 	flags := o.Flags()
 	flags.Usage = func() {
-		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.UsualParts(), ", "),
-			strings.Join(scenes.GoSurgeParts(), ", "), strings.Join(scenes.LanguageSurgeParts(), ", "),
-			strings.Join(scenes.FleetParts(), ", "), strings.Join(scenes.ComparedFleetParts(), ", "),
-			strings.Join(scenes.SharedClientParts(), ", "))
+		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.Parts(), ", "),
+			strings.Join(scenes.SurgeParts(), ", "), strings.Join(scenes.FleetParts(), ", "))
 		flags.PrintDefaults()
 	}
 

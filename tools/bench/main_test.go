@@ -17,17 +17,17 @@ import (
 
 func TestParseArguments(t *testing.T) {
 	for args, want := range map[string]string{
-		"guard steady --rounds 2":     "[guard steady] [] 2",
-		"--quick secure":              "[tls] [] 1",
-		"peers --only replay,gateway": "[replay gateway] [] 0",
-		"depth --records 1000,3000":   "[depth] [1000 3000] 0",
-		"depth --records 3000,1000":   "not a rising list",
-		"depth --records 10":          "from 1000 to",
-		"guard --rounds -1":           "cannot be negative",
-		"twice --cores 0.001":         "--cores must be from 0.01",
-		"large --rounds 1":            "[depth count bytes] [] 1",
-		"count --make-only":           "needs --keep",
-		"size":                        `no part is named "size"`,
+		"guard steady --rounds 2":    "[guard steady] [] 2",
+		"--quick tls":                "[tls] [] 1",
+		"peers --only apart,gateway": "[apart gateway] [] 0",
+		"depth --records 1000,3000":  "[depth] [1000 3000] 0",
+		"depth --records 3000,1000":  "not a rising list",
+		"depth --records 10":         "from 1000 to",
+		"guard --rounds -1":          "cannot be negative",
+		"twice --cores 0.001":        "--cores must be from 0.01",
+		"large --rounds 1":           "[depth count bytes] [] 1",
+		"count --make-only":          "needs --keep",
+		"size":                       `no part is named "size"`,
 	} {
 		o, parts, err := parseArguments(strings.Fields(args))
 		got := fmt.Sprint(parts, o.Records, o.Rounds)
@@ -57,8 +57,8 @@ func TestBenchmarkPagesHaveAllTablesUnedited(t *testing.T) {
 		"distance/README.md":                 {distance.Part},
 		"responses/README.md":                {"responses"},
 		"scale/README.md":                    {"steady", "processor", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "life"},
-		"scenes/README.md": slices.Concat(scenes.FleetParts(), scenes.ComparedFleetParts(),
-			[]string{"surge", "surge-machine", "goodput", "gateway-memory"}),
+		"scenes/README.md": slices.Concat(scenes.FleetParts(),
+			[]string{"surge", "surge-machine", "goodput"}),
 	} {
 		names, err := docblock.Bench.CheckUnedited(page)
 		if err != nil {

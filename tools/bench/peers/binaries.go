@@ -10,8 +10,8 @@ import (
 
 // binaries has the paths of the servers.
 type binaries struct {
-	onced, etcd, valkey, diom string
-	against                   string // another build of onced, or ""
+	onced, etcd, valkey string
+	against             string // another build of onced, or ""
 }
 
 // The oldest versions that are compared. An older etcd is much slower, and would flatter onced.
@@ -23,12 +23,6 @@ const (
 // findPeers makes the paths of the peers absolute that the named systems need. It refuses
 // one that is missing or too old.
 func (b *binaries) findPeers(systems []string) (err error) {
-	if slices.Contains(systems, nameDiom) {
-		if b.diom, err = findDiom(b.diom); err != nil {
-			return err
-		}
-	}
-
 	for _, peer := range []struct {
 		name, least, mark string
 		path              *string

@@ -24,11 +24,3 @@ func TestOutdatedOrMissingPeerBinaryIsRefused(t *testing.T) {
 		t.Errorf("finding peers without Valkey: error = %v, want one that mentions --valkey", err)
 	}
 }
-
-func TestADiomWithoutAKnownCommitIsRefused(t *testing.T) {
-	for _, bin := range []string{"missing", "../../../scripts/bench.sh"} {
-		if err := (&binaries{diom: bin}).findPeers([]string{nameDiom}); err == nil || !strings.Contains(err.Error(), "--diom") {
-			t.Errorf("finding Diom at %s: error = %v, want one that mentions --diom", bin, err)
-		}
-	}
-}

@@ -61,7 +61,6 @@ type rowMeter struct {
 
 // warmUp connects the callers, and gives them a turn of which only the errors count.
 func (m *rowMeter) warmUp(ctx context.Context, length time.Duration) (warm callStats, err error) {
-	defer thawSystem(m.store)()
 	connected, err := m.system.connect(ctx, callerJob{work: m.row.work, callers: m.row.clients})
 	if err != nil {
 		return warm, err
@@ -80,7 +79,6 @@ func (m *rowMeter) warmUp(ctx context.Context, length time.Duration) (warm callS
 // measureTurn gives the callers one turn. The work that it leaves to the system counts towards that
 // system's processor time, and must not slow down the next turn.
 func (m *rowMeter) measureTurn(ctx context.Context, length time.Duration) error {
-	defer thawSystem(m.store)()
 	from, err := m.readCounters()
 	if err != nil {
 		return err
@@ -105,9 +103,6 @@ func (m *rowMeter) measureTurn(ctx context.Context, length time.Duration) error 
 }
 
 func (m *rowMeter) awaitBackgroundWork(limit time.Duration) error {
-	if _, neverIdle := m.store.(busyWhenIdle); neverIdle {
-		return nil // it goes on when the system is thawed
-	}
 	return host.AwaitIdle(m.store.pids(), limit)
 }
 
@@ -127,7 +122,6 @@ func (m *rowMeter) readCounters() (c machineCounters, err error) {
 
 // verify checks what the calls have left in the system.
 func (m *rowMeter) verify(ctx context.Context) error {
-	defer thawSystem(m.store)()
 	if len(m.calls.LatenciesMs) == 0 {
 		return fmt.Errorf("not one operation, errors: %v", m.calls.Errors)
 	}

@@ -1,10 +1,8 @@
 package peers
 
 import (
-	"context"
 	"reflect"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/tools/bench/host"
@@ -21,32 +19,4 @@ func TestRowMeterSumsTurnsIntoOneMeasurement(t *testing.T) {
 	if got := m.result(2); !reflect.DeepEqual(got, want) {
 		t.Errorf("result of two turns = %+v, want %+v", got, want)
 	}
-}
-
-// systemThatFailsWhileFrozen fails a call that reaches it while it is frozen.
-type systemThatFailsWhileFrozen struct {
-	fakeSystem
-	running *bool
-}
-
-func (f systemThatFailsWhileFrozen) thaw() { *f.running = true }
-
-func (f systemThatFailsWhileFrozen) freeze() { *f.running = false }
-
-func TestBusySystemIsFrozenWhileOthersAreMeasured(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		running := false
-		onlyIf := func(want bool) fakeSystem {
-			call := func(context.Context, string) error {
-				time.Sleep(time.Millisecond)
-				return checkResponse(nil, running == want)
-			}
-			return fakeSystem{client: systemClient{guard: call, replay: call}}
-		}
-		busy, other := systemThatFailsWhileFrozen{onlyIf(true), &running}, onlyIf(false)
-		meters := []*rowMeter{{row: twoCallers, system: busy, store: busy}, {row: twoCallers, system: other, store: other}}
-		if _, err := measureRows(t.Context(), meters, roundTiming{shortestTurn, 4 * shortestTurn}, 1); err != nil {
-			t.Error(err)
-		}
-	})
 }

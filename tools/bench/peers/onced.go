@@ -21,14 +21,13 @@ import (
 
 // onced is a cluster of three nodes with the real binary, called by the Go client.
 type onced struct {
-	bin       string        // an absolute path
-	args      []string      // additional arguments for each node
-	secure    bool          // with TLS and tokens
-	encrypted bool          // responses are encrypted
-	delays    *delay.Delays // may be nil
-	cluster   *localcluster.Cluster
-	trust     *pki.Source
-	token     string // of the callers
+	bin     string        // an absolute path
+	args    []string      // additional arguments for each node
+	secure  bool          // with TLS and tokens
+	delays  *delay.Delays // may be nil
+	cluster *localcluster.Cluster
+	trust   *pki.Source
+	token   string // of the callers
 }
 
 func (o *onced) start(ctx context.Context, dir string) error {
@@ -46,9 +45,6 @@ func (o *onced) start(ctx context.Context, dir string) error {
 		}
 	}
 
-	if o.encrypted {
-		return o.startEncrypted(ctx, dir)
-	}
 	if err := o.cluster.Start(ctx, o.cluster.Members...); err != nil || !o.secure {
 		return err
 	}
@@ -69,20 +65,6 @@ func (o *onced) addDelays() error {
 		m.Arguments = append(m.Arguments, "--peer-addr", hidden)
 	}
 	return nil
-}
-
-// startEncrypted starts the nodes with a new key, which the new cluster makes current.
-func (o *onced) startEncrypted(ctx context.Context, dir string) error {
-	key, err := runIn(ctx, dir, o.bin, "encryption", "keygen")
-	if err != nil {
-		return err
-	}
-	file := filepath.Join(dir, "keys")
-	if err := os.WriteFile(file, []byte(key+"\n"), 0o600); err != nil {
-		return err
-	}
-	o.cluster.Flags = append(slices.Clone(o.args), "--encryption-key-file", file)
-	return o.cluster.Start(ctx, o.cluster.Members...)
 }
 
 // addToken creates the kind of credential that a service has.
@@ -118,9 +100,6 @@ func (o *onced) info() systemInfo {
 	f := systemInfo{nameOnced, parseVersion(said, "onced "), "three nodes, its defaults"}
 	if o.secure {
 		f.Name, f.Settings = nameOncedTLS, "three nodes as `onced init` sets them up; a token with the role `write`"
-	}
-	if o.encrypted {
-		f.Name, f.Settings = nameEncrypted, "three nodes that encrypt responses"
 	}
 	if len(o.args) > 0 {
 		f.Settings += ", and `" + strings.Join(o.args, " ") + "`"

@@ -1,4 +1,4 @@
-// Package peers compares onced with etcd, Diom, Valkey, PostgreSQL and nginx, or with another build of
+// Package peers compares onced with etcd, Valkey, PostgreSQL and nginx, or with another build of
 // onced. It measures them alternately in the same run, and prints the ratios.
 package peers
 
@@ -73,10 +73,10 @@ func newComparison(o setup.Options, parts []string) (*comparison, error) {
 		return nil, err
 	}
 	needed := chosen.neededSystems(parts...)
-	if len(needed) == 0 && !slices.Contains(parts, partFloor) {
+	if len(needed) == 0 {
 		return nil, errors.New("no row matches the parts, --systems and --callers together")
 	}
-	bin := binaries{onced: o.Onced, etcd: o.Etcd, valkey: o.Valkey, diom: o.Diom, against: o.Against}
+	bin := binaries{onced: o.Onced, etcd: o.Etcd, valkey: o.Valkey, against: o.Against}
 	c := &comparison{options: o, binaries: bin, report: report{
 		selection: chosen, Date: time.Now().UTC().Format(time.DateOnly), Commit: o.Commit, Machine: o.Machine,
 		Rounds: cmp.Or(o.Rounds, 8), Seconds: chosen.timing.measured.Seconds(), Warmup: chosen.timing.warmup.Seconds(),
@@ -91,10 +91,6 @@ func newComparison(o setup.Options, parts []string) (*comparison, error) {
 // measurePart runs all rounds of a part. Its systems start with fresh data and run to its end, but
 // only one at a time gets load.
 func (c *comparison) measurePart(ctx context.Context, part string) error {
-	if part == partFloor {
-		return c.measureFloor(ctx)
-	}
-
 	root, err := os.Getwd()
 	if err != nil {
 		return err
@@ -131,17 +127,6 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 		err = c.measureRound(ctx, part, round, systems)
 	}
 	return errors.Join(err, stopProfile())
-}
-
-func (c *comparison) measureFloor(ctx context.Context) error {
-	for range c.Rounds {
-		limits, err := measureMachineLimits(ctx, c.options.Dir, c.floorFor)
-		if err != nil {
-			return err
-		}
-		c.Floors = append(c.Floors, limits)
-	}
-	return nil
 }
 
 // measureRound measures everything in a part once.
@@ -199,15 +184,12 @@ type pageBlock struct {
 
 func (r *report) blocks() (blocks []pageBlock) {
 	all := true
-	for _, part := range planParts() {
+	for _, part := range Parts() {
 		figures, whole := r.figuresOf(part)
-		all = all && (whole || part == partDiom)
+		all = all && whole
 		if len(figures) > 0 {
 			blocks = append(blocks, pageBlock{part, r.partTables(part), whole})
 		}
-	}
-	if len(r.Floors) > 0 {
-		blocks = append(blocks, pageBlock{partFloor, floorTable(r.Floors), len(r.Floors) == r.Rounds})
 	}
 	return append(blocks, pageBlock{"machine", r.machineLines(), all})
 }

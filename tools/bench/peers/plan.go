@@ -8,24 +8,20 @@ import (
 
 // The names of the systems, as in --systems.
 const (
-	nameOnced     = "onced"
-	nameEtcd      = "etcd"
-	nameReplicas  = "valkey-replicas"
-	nameValkey    = "valkey"
-	namePostgres  = "postgres"
-	nameOncedTLS  = "onced-tls"
-	nameEncrypted = "onced-encrypted"
-	nameEtcdTLS   = "etcd-tls"
-	nameDiom      = "diom"
-	nameGateway   = "gateway"
-	nameNginx     = "nginx"
+	nameOnced    = "onced"
+	nameEtcd     = "etcd"
+	nameReplicas = "valkey-replicas"
+	nameValkey   = "valkey"
+	namePostgres = "postgres"
+	nameOncedTLS = "onced-tls"
+	nameEtcdTLS  = "etcd-tls"
+	nameGateway  = "gateway"
+	nameNginx    = "nginx"
 
-	nameGo         = "go"
 	nameGoTLS      = "go-tls"
 	namePython     = "python"
 	nameTypeScript = "typescript"
 
-	nameJava             = "java"
 	namePythonPowertools = "python-powertools"
 	namePythonRedis      = "python-redis"
 	nameNodePowertools   = "typescript-powertools"
@@ -35,12 +31,12 @@ const (
 	nameExpressRedis     = "express-redis"
 )
 
-// systemNames is in the order in which the systems start. From nameJava on, they first
-// build or install something.
+// systemNames is in the order in which the systems start. From namePythonPowertools on, they first
+// install something.
 var systemNames = []string{
-	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEncrypted, nameEtcdTLS,
-	nameDiom, nameGateway, nameNginx, nameGo, nameGoTLS, namePython, nameTypeScript,
-	nameJava, namePythonPowertools, namePythonRedis, nameNodePowertools,
+	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEtcdTLS,
+	nameGateway, nameNginx, nameGoTLS, namePython, nameTypeScript,
+	namePythonPowertools, namePythonRedis, nameNodePowertools,
 	nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
 }
 
@@ -48,7 +44,7 @@ var systemNames = []string{
 // The twin of a client or a gateway calls this build's cluster, so that a pair differs in one thing only.
 func storeOf(name string) string {
 	switch strings.TrimSuffix(name, twinSuffix) {
-	case nameGateway, nameGo, nameJava, namePython, nameTypeScript, nameFastAPI, nameExpress:
+	case nameGateway, namePython, nameTypeScript, nameFastAPI, nameExpress:
 		return nameOnced
 	case nameGoTLS:
 		return nameOncedTLS
@@ -77,16 +73,14 @@ func newSystems(root string, bin binaries, args []string) map[string]system {
 // newServers returns the systems that need no other.
 func newServers(bin binaries, args []string) map[string]system {
 	return map[string]system{
-		nameOnced:     &onced{bin: bin.onced, args: args},
-		nameOncedTLS:  &onced{bin: bin.onced, args: args, secure: true},
-		nameEncrypted: &onced{bin: bin.onced, args: args, encrypted: true},
-		nameEtcd:      &etcd{bin: bin.etcd},
-		nameEtcdTLS:   &etcd{bin: bin.etcd, secure: true},
-		nameValkey:    &valkey{bin: bin.valkey},
-		nameReplicas:  &valkey{bin: bin.valkey, replicas: 2},
-		namePostgres:  &postgres{},
-		nameDiom:      &diom{bin: bin.diom},
-		nameNginx:     &nginx{},
+		nameOnced:    &onced{bin: bin.onced, args: args},
+		nameOncedTLS: &onced{bin: bin.onced, args: args, secure: true},
+		nameEtcd:     &etcd{bin: bin.etcd},
+		nameEtcdTLS:  &etcd{bin: bin.etcd, secure: true},
+		nameValkey:   &valkey{bin: bin.valkey},
+		nameReplicas: &valkey{bin: bin.valkey, replicas: 2},
+		namePostgres: &postgres{},
+		nameNginx:    &nginx{},
 	}
 }
 
@@ -112,9 +106,7 @@ func newClientsOf(servers map[string]system, root, clients, gatewayBin string) m
 
 	return map[string]system{
 		nameGateway:          &gateway{bin: gatewayBin, cluster: cluster},
-		nameGo:               &languageClient{in(golang, nameGo, byOnced, "`client.Do` in a process of its own")},
 		nameGoTLS:            &languageClient{goTLS},
-		nameJava:             &jvm{languageClient: languageClient{in(java, nameJava, byOnced, "one JVM for all rounds, a thread for each caller; 100 times the first warm-up, for its compiler")}},
 		namePython:           &languageClient{in(python, namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
 		nameTypeScript:       &languageClient{in(node, nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},
 		namePythonPowertools: &languageClient{in(python, namePythonPowertools, byPowertools, "`idempotent_function` on Valkey")},
@@ -151,8 +143,6 @@ var peersPlan = plan{
 	{"languages", 64, []systemWork{{namePython, guard}, {namePythonRedis, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
 	{"languages", 64, []systemWork{{nameTypeScript, replay}, {nameNodePowertools, replay}}},
 	{"languages", 32, []systemWork{{nameFastAPI, firstRequest}, {nameFastAPIRedis, firstRequest}, {nameExpress, firstRequest}, {nameExpressRedis, firstRequest}}},
-	{"java", 64, []systemWork{{nameJava, guard}, {nameGo, guard}}},
-	{"replay", 64, []systemWork{{nameOnced, replay}, {nameEtcd, replay}, {nameValkey, replayBatched}, {nameValkey, replay}}},
 	{"gateway", 1, []systemWork{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
 	{"gateway", 64, []systemWork{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
 	{"apart", 64, []systemWork{{nameOnced, guardSeparateClients}, {nameEtcd, guardSeparateClients}}},
@@ -161,29 +151,10 @@ var peersPlan = plan{
 	{"tls", 1, []systemWork{{nameGoTLS, guard}}},
 	{"tls", 64, []systemWork{{nameOncedTLS, guard}, {nameEtcdTLS, guard}, {nameOnced, guard}, {nameEtcd, guard}, {nameGoTLS, guard}}},
 	{"tls", 64, []systemWork{{nameOncedTLS, replay}, {nameOnced, replay}}},
-	{"encryption", 64, []systemWork{{nameEncrypted, guard}, {nameOnced, guard}}},
-	{"encryption", 64, []systemWork{{nameEncrypted, replay}, {nameOnced, replay}}},
-	{partDiom, 1, []systemWork{{nameOnced, guard}, {nameDiom, guard}}},
-	{partDiom, 64, []systemWork{{nameOnced, guard}, {nameDiom, guard}, {nameOnced, guardUnbatched}}},
-	{partDiom, 256, []systemWork{{nameOnced, guard}, {nameDiom, guard}}},
 }
 
-// partDiom is not among the UsualParts, because its server must be built from source.
-const partDiom = "diom"
-
-// partFloor measures no system, but the machine's own limits.
-const partFloor = "floor"
-
-// Parts returns the names of all parts.
-func Parts() []string { return append(planParts(), partFloor) }
-
-// UsualParts returns the parts whose peers can be installed.
-func UsualParts() []string {
-	return slices.DeleteFunc(Parts(), func(part string) bool { return part == partDiom })
-}
-
-// planParts returns the parts of the plan, in its order.
-func planParts() (names []string) {
+// Parts returns the parts of the plan, in its order.
+func Parts() (names []string) {
 	for _, s := range peersPlan {
 		names = append(names, s.part)
 	}

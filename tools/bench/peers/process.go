@@ -28,7 +28,7 @@ func startProcess(dir, name string, owner *syscall.Credential, path string, args
 // cleanEnvironment leaves out the variables that would change a program's defaults.
 func cleanEnvironment() []string {
 	return slices.DeleteFunc(localcluster.CleanEnvironment(),
-		func(v string) bool { return strings.HasPrefix(v, "ETCD_") || strings.HasPrefix(v, "DIOM_") })
+		func(v string) bool { return strings.HasPrefix(v, "ETCD_") })
 }
 
 // awaitReady calls ready until it returns nil. It gives up if a process has

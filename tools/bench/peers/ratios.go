@@ -51,10 +51,6 @@ var ratios = []ratioSpec{
 	{"languages", "asyncio's CPU, 64 callers, against redis-py", clientCPU, row{namePython, guard, 64}, row{namePythonRedis, guard, 64}},
 	{"languages", "Express's CPU, against a Redis middleware", serverCPU, row{nameExpress, firstRequest, 32}, row{nameExpressRedis, firstRequest, 32}},
 	{"languages", "FastAPI's CPU, against a Redis middleware", serverCPU, row{nameFastAPI, firstRequest, 32}, row{nameFastAPIRedis, firstRequest, 32}},
-	{"java", "Java's rate, 64 callers, against Go", rateOf, row{nameJava, guard, 64}, row{nameGo, guard, 64}},
-	{"replay", "replays a second, against etcd's linearizable get", rateOf, row{nameOnced, replay, 64}, row{nameEtcd, replay, 64}},
-	{"replay", "replays a second, against one Valkey node", rateOf, row{nameOnced, replay, 64}, row{nameValkey, replay, 64}},
-	{"replay", "replays a second, against one Valkey node, joined", rateOf, row{nameOnced, replay, 64}, row{nameValkey, replayBatched, 64}},
 	{"gateway", "gateway's CPU for a first request, against nginx", serverCPU, row{nameGateway, firstRequest, 64}, row{nameNginx, firstRequest, 64}},
 	{"gateway", "gateway's CPU for a replay, against nginx", serverCPU, row{nameGateway, replay, 64}, row{nameNginx, firstRequest, 64}},
 	{"apart", "operations a second, against etcd", rateOf, row{nameOnced, guardSeparateClients, 64}, row{nameEtcd, guardSeparateClients, 64}},
@@ -64,12 +60,6 @@ var ratios = []ratioSpec{
 	{"tls", "operations a second, against etcd with TLS", rateOf, row{nameOncedTLS, guard, 64}, row{nameEtcdTLS, guard, 64}},
 	{"tls", "server CPU of an operation, against no TLS and no token", serverCPU, row{nameOncedTLS, guard, 64}, row{nameOnced, guard, 64}},
 	{"tls", "server CPU of a replay, against no TLS and no token", serverCPU, row{nameOncedTLS, replay, 64}, row{nameOnced, replay, 64}},
-	{"encryption", "operations a second, against no encryption", rateOf, row{nameEncrypted, guard, 64}, row{nameOnced, guard, 64}},
-	{"encryption", "replays a second, against no encryption", rateOf, row{nameEncrypted, replay, 64}, row{nameOnced, replay, 64}},
-	{partDiom, "rate, one caller, against " + nameDiom, rateOf, row{nameOnced, guard, 1}, row{nameDiom, guard, 1}},
-	{partDiom, "rate, 64 callers, against " + nameDiom, rateOf, row{nameOnced, guard, 64}, row{nameDiom, guard, 64}},
-	{partDiom, "rate, 64 callers without batches, against " + nameDiom, rateOf, row{nameOnced, guardUnbatched, 64}, row{nameDiom, guard, 64}},
-	{partDiom, "rate, 256 callers, against " + nameDiom, rateOf, row{nameOnced, guard, 256}, row{nameDiom, guard, 256}},
 }
 
 // values returns the ratio of each round that has measured it. A round in which

@@ -14,16 +14,15 @@ import (
 // it.
 type report struct {
 	selection
-	Date    string           `json:"date"`
-	Commit  string           `json:"commit"`
-	Machine host.Machine     `json:"machine"`
-	Rounds  int              `json:"rounds"`
-	Seconds float64          `json:"seconds"` // of each row in a round
-	Warmup  float64          `json:"warmup"`
-	Systems []systemInfo     `json:"systems"`
-	Figures []measurement    `json:"figures"`
-	Floors  [][]machineLimit `json:"floors"`  // by round
-	Flushes string           `json:"flushes"` // how flushes were counted, or why not
+	Date    string        `json:"date"`
+	Commit  string        `json:"commit"`
+	Machine host.Machine  `json:"machine"`
+	Rounds  int           `json:"rounds"`
+	Seconds float64       `json:"seconds"` // of each row in a round
+	Warmup  float64       `json:"warmup"`
+	Systems []systemInfo  `json:"systems"`
+	Figures []measurement `json:"figures"`
+	Flushes string        `json:"flushes"` // how flushes were counted, or why not
 }
 
 // rounds groups the figures of a part for its ratios.
@@ -76,19 +75,10 @@ func (r *report) ratioTable(part string) string {
 		values := ratio.values(r.rounds(part))
 		if ratio.part == part && len(values) > 0 {
 			estimate := table.EstimateRatio(values)
-			t.Add(r.withDiomCommit(ratio.what), fmt.Sprintf("%.2f x", estimate.Mean), estimate.Interval())
+			t.Add(ratio.what, fmt.Sprintf("%.2f x", estimate.Mean), estimate.Interval())
 		}
 	}
 	return t.String()
-}
-
-// withDiomCommit adds the commit and its date to a text that ends with Diom's name.
-func (r *report) withDiomCommit(text string) string {
-	i := slices.IndexFunc(r.Systems, func(f systemInfo) bool { return f.Name == nameDiom })
-	if i < 0 || !strings.HasSuffix(text, nameDiom) {
-		return text
-	}
-	return text + " " + r.Systems[i].Version
 }
 
 // figureTable lists the medians of each system in a part.
@@ -105,7 +95,7 @@ func (r *report) figureTable(part string) string {
 			if m.Flushes >= 0 {
 				flushed = table.Number(m.Flushes)
 			}
-			t.Add(turn.work, s.clients, r.withDiomCommit(turn.system), m.OpsPerSecond, m.P50, m.P99,
+			t.Add(turn.work, s.clients, turn.system, m.OpsPerSecond, m.P50, m.P99,
 				m.ServerCPU, m.ClientCPU, flushed, fmt.Sprintf("%.0f %%", 100*m.OtherCPU))
 		}
 	}
@@ -146,24 +136,6 @@ func errorLines(figures []measurement) string {
 		return "No call failed.\n"
 	}
 	return "Calls that failed:\n\n" + b.String()
-}
-
-// floorTable lists the medians of the machine's limits.
-func floorTable(rounds [][]machineLimit) string {
-	t := table.New("limit", "p50 ms:", "a second:", "CPU µs:", "client CPU µs:", "p50 of all rounds:")
-	for i, l := range rounds[0] {
-		var p50, rate, cpu, client []float64
-		for _, r := range rounds {
-			p50, rate = append(p50, r[i].P50), append(rate, r[i].Rate)
-			cpu, client = append(cpu, r[i].CPU), append(client, r[i].ClientCPU)
-		}
-		asked := "–"
-		if l.ClientCPU > 0 {
-			asked = table.Number(table.Median(client))
-		}
-		t.Add(l.Name, table.Median(p50), table.Median(rate), table.Median(cpu), asked, table.Range(p50))
-	}
-	return t.String()
 }
 
 // machineLines describes the machine and the run.

@@ -8,7 +8,7 @@ import (
 
 // newCompleteReport has one round with every row of the plan.
 func newCompleteReport() *report {
-	r := &report{selection: selection{plan: peersPlan}, Rounds: 1, Floors: [][]machineLimit{{}}}
+	r := &report{selection: selection{plan: peersPlan}, Rounds: 1}
 	for _, s := range peersPlan {
 		for _, turn := range s.turns {
 			r.Figures = append(r.Figures, measurement{

@@ -32,7 +32,6 @@ var (
 	golang = toolchain{"go", "", 1}
 	python = toolchain{"python", ".py", 1}
 	node   = toolchain{"node", ".mjs", 4}
-	java   = toolchain{"java", "", 100}
 )
 
 // clientProgram is a program that runs as a process of its own, and the servers that it can use.
@@ -45,7 +44,7 @@ type clientProgram struct {
 	cluster        *onced
 	store          *valkey
 	packages       string // the folder with the packages of rivals/, if it needs them
-	built          string // its binary, or its class path
+	built          string // its binary
 }
 
 // install gets the packages that are pinned in rivals/.
@@ -85,11 +84,8 @@ func (p *clientProgram) invocation(ctx context.Context, name string, job any) (l
 		}
 	}
 	line = []string{p.interpreter(), p.path("tools/bench/peers/" + name + p.kind.suffix)}
-	switch p.kind {
-	case golang:
+	if p.kind == golang {
 		line = []string{p.built}
-	case java:
-		line = []string{"java", "-cp", p.built, "Callers"}
 	}
 	arg, err := json.Marshal(job)
 	return append(line, string(arg)), env, err

@@ -12,12 +12,11 @@ import (
 
 // selection is what a run measures, and for how long.
 type selection struct {
-	plan     plan
-	ratios   []ratioSpec
-	systems  []string // in the order in which they start
-	callers  int      // 0: any number
-	timing   roundTiming
-	floorFor time.Duration
+	plan    plan
+	ratios  []ratioSpec
+	systems []string // in the order in which they start
+	callers int      // 0: any number
+	timing  roundTiming
 }
 
 func selectFromOptions(o setup.Options) (selection, error) {
@@ -27,7 +26,6 @@ func selectFromOptions(o setup.Options) (selection, error) {
 		usual = roundTiming{warmup: 300 * time.Millisecond, measured: 600 * time.Millisecond}
 	}
 	c.timing = roundTiming{warmup: cmp.Or(o.Warmup, usual.warmup), measured: cmp.Or(o.For, usual.measured)}
-	c.floorFor = c.timing.measured / 4
 	for _, name := range o.Systems {
 		if !slices.Contains(systemNames, name) {
 			return c, fmt.Errorf("--systems: %q is none of %s", name, strings.Join(systemNames, ", "))

@@ -19,7 +19,6 @@ func TestOptionsChooseTheSystems(t *testing.T) {
 		"onced gateway gateway-against":     {"gateway", setup.Options{Against: "other"}},
 		"onced onced-against":               {"guard", setup.Options{Against: "other"}},
 		"onced-tls go-tls go-tls-against":   {"tls", setup.Options{Against: "other", Systems: []string{"go-tls"}}},
-		"onced diom":                        {"diom", setup.Options{}},
 	} {
 		chosen, err := selectFromOptions(c.options)
 		if got := strings.Join(chosen.neededSystems(c.part), " "); got != want || err != nil {

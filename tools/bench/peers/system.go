@@ -28,10 +28,9 @@ const (
 	guardThreads         workload = "guarded operation, threads"
 	firstRequest         workload = "first request" // to a proxy
 	replay               workload = "replay"        // get the outcome of a committed key
-	replayBatched        workload = "replay, joined"
 )
 
-func (w workload) replays() bool { return w == replay || w == replayBatched }
+func (w workload) replays() bool { return w == replay }
 
 // callerJob says what callers are to do.
 type callerJob struct {
@@ -68,22 +67,6 @@ type system interface {
 type jitCompiled interface {
 	// nextWarmupFactor returns how many times the usual length the next warm-up must have.
 	nextWarmupFactor() time.Duration
-}
-
-// busyWhenIdle is a system that would slow down the others, and is frozen outside its turns.
-type busyWhenIdle interface {
-	thaw()
-	freeze()
-}
-
-// thawSystem lets a system run until done is called.
-func thawSystem(s system) (done func()) {
-	busy, ok := s.(busyWhenIdle)
-	if !ok {
-		return func() {}
-	}
-	busy.thaw()
-	return busy.freeze
 }
 
 type systemInfo struct{ Name, Version, Settings string }

@@ -27,7 +27,7 @@ func TestEachSystemRunsItsWorkloadsWithoutErrors(t *testing.T) {
 	needs := map[string]string{
 		nameEtcd: "etcd", nameEtcdTLS: "etcd", nameValkey: "valkey-server", nameReplicas: "valkey-server",
 		namePostgres: filepath.Join(postgresDir, "postgres"), nameNginx: nginxBin(),
-		namePython: "python3", nameTypeScript: "node", nameJava: "mvn",
+		namePython: "python3", nameTypeScript: "node",
 	}
 	root, err := filepath.Abs("../../..")
 	if err != nil {
@@ -36,12 +36,9 @@ func TestEachSystemRunsItsWorkloadsWithoutErrors(t *testing.T) {
 
 	names := systemNames
 	if os.Getenv("ONCED_LONG") == "" {
-		names = names[:slices.Index(names, nameJava)]
+		names = names[:slices.Index(names, namePythonPowertools)]
 	}
 	for _, name := range names {
-		if name == nameDiom {
-			continue // no package has its server
-		}
 		t.Run(name, func(t *testing.T) {
 			systems := newSystems(root, binaries{onced: bin, etcd: needs[nameEtcd], valkey: needs[nameValkey]}, nil)
 			for _, name := range slices.Compact([]string{storeOf(name), name}) {

@@ -101,7 +101,7 @@ func (v *valkey) connect(ctx context.Context, j callerJob) (callers, error) {
 		}
 		read := func(ctx context.Context, cmds ...goredis.Cmder) error { return sendPipeline(ctx, c, cmds) }
 
-		if j.work == guardBatched || j.work == replayBatched {
+		if j.work == guardBatched {
 			// With two, the server has work while callers read their responses. But two that
 			// wait for replicas stall each other, and reach a third of the rate of one.
 			pipelines := 2

@@ -7,27 +7,19 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-
-	"github.com/onced/onced/internal/lab/surge"
-	"github.com/onced/onced/tools/bench/peers"
 )
 
 // Who the callers of a scenario are.
 const (
-	goClients  = "Go"
-	gateways   = "gateways"
-	python     = "Python"
-	typeScript = "TypeScript"
-	java       = "Java"
+	goClients = "Go"
+	gateways  = "gateways"
 )
 
 // oncedBuild is a binary of onced, and the tree with the clients that belong to it.
 type oncedBuild struct {
 	name, onced, tree string
 
-	profiles  bool   // its programs take CPU profiles
 	goCallers string // the path of that program, once it is built
-	classPath string // of the callers in Java, likewise
 }
 
 // buildGoCallers returns the command line of package gocallers with the client of a build. A release
@@ -47,12 +39,6 @@ func (r *runner) buildGoCallers(ctx context.Context, b *oncedBuild) ([]string, e
 		files[filepath.Join(b.tree, library, filepath.Base(source))] = source
 	}
 
-	tags := ""
-	if b.profiles {
-		tags = "profile"
-		files[filepath.Join(b.tree, command, "profile_build.go")] = filepath.Join(r.root, "cmd/onced/profile_build.go")
-	}
-
 	overlay, err := json.Marshal(map[string]any{"Replace": files})
 	if err != nil {
 		return nil, err
@@ -62,7 +48,7 @@ func (r *runner) buildGoCallers(ctx context.Context, b *oncedBuild) ([]string, e
 		return nil, err
 	}
 
-	if err := goBuild(ctx, b.tree, "-tags", tags, "-overlay", program+".json", "-o", program, "./"+command); err != nil {
+	if err := goBuild(ctx, b.tree, "-overlay", program+".json", "-o", program, "./"+command); err != nil {
 		return nil, err
 	}
 	b.goCallers = program
@@ -81,40 +67,4 @@ func goBuild(ctx context.Context, dir string, args ...string) error {
 // sourcePath returns the path of a file of this package.
 func (r *runner) sourcePath(name string) string {
 	return filepath.Join(r.root, "tools/bench/scenes", name)
-}
-
-// languageProgram returns the program with one client of another language.
-func (r *runner) languageProgram(ctx context.Context, b *oncedBuild, language string) (surge.Program, error) {
-	p := surge.Program{
-		Clients: 1,
-		Env:     []string{"CLIENT_TREE=" + b.tree, "PYTHONPATH=" + filepath.Join(b.tree, "clients/python")},
-	}
-	switch language {
-	case python:
-		p.Line = []string{"python3", r.sourcePath("callers.py")}
-	case typeScript:
-		p.Line = []string{"node", r.sourcePath("callers.mjs")}
-	case java:
-		if err := r.buildJava(ctx, b); err != nil {
-			return p, err
-		}
-		// The optimising compiler would take the processors from the scenario.
-		p.Line = []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", b.classPath, "Callers"}
-	}
-	return p, nil
-}
-
-func (r *runner) buildJava(ctx context.Context, b *oncedBuild) error {
-	if b.classPath != "" {
-		return nil
-	}
-	dir, err := os.MkdirTemp(r.Dir, "java-")
-	if err != nil {
-		return err
-	}
-	path, err := peers.BuildJava(ctx, b.tree, r.sourcePath("Callers.java"), dir)
-	if err == nil {
-		b.classPath = path
-	}
-	return err
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/lab/surge"
-	"github.com/onced/onced/tools/bench/host"
 )
 
 // callerFleet is a kind of callers of package gocallers, which have connections of their own.
@@ -132,7 +131,7 @@ func (tb *testbed) runWithFleet(ctx context.Context, f callerFleet, cores float6
 	return err
 }
 
-// finish stops the orders, lifts the limits, waits for all calls, saves the profiles, and judges
+// finish stops the orders, lifts the limits, waits for all calls, and judges
 // all keys. If the callers settle keys in the background, as Go clients do, it waits for that too.
 func (tb *testbed) finish(ctx context.Context, settles bool) (surge.Verdict, error) {
 	for _, l := range tb.loads {
@@ -141,9 +140,6 @@ func (tb *testbed) finish(ctx context.Context, settles bool) (surge.Verdict, err
 	err := errors.Join(tb.limits.lift(), tb.drain(ctx))
 	if err == nil && settles {
 		err = tb.cluster.AwaitSettled(ctx)
-	}
-	if err == nil {
-		err = tb.saveProfiles(ctx, tb.part+"-")
 	}
 	if err != nil {
 		return surge.Verdict{}, err
@@ -155,14 +151,9 @@ func (tb *testbed) finish(ctx context.Context, settles bool) (surge.Verdict, err
 func overloadFleet(f callerFleet, times float64) func(context.Context, *testbed, float64, runResult) error {
 	return func(ctx context.Context, tb *testbed, cores float64, res runResult) error {
 		return tb.runWithFleet(ctx, f, cores, res, func(l *surge.Load, reached float64) error {
-			if err := tb.chooseProfiled(ctx, l); err != nil {
-				return err
-			}
-			tb.toggleProfiles()
 			stopWatching := tb.watchNodes(ctx)
 			during, _, _ := offerLoad(ctx, l, times*reached,
 				cmp.Or(tb.For, usualOrQuick(tb.runner, 8*time.Second, 2*time.Second)))
-			tb.toggleProfiles()
 			eased := l.SetRate(max(reached/10, 10))
 			err := stopWatching(res)
 			res[offered] = during.Offered
@@ -194,68 +185,6 @@ func rollingRestart(ctx context.Context, tb *testbed, cores float64, res runResu
 		res[offered] = l.FiguresBetween(from, l.SetRate(0)).Offered
 		return nil
 	})
-}
-
-// measureWaitingClients measures the rate of separate Go clients, each with one caller that waits.
-func measureWaitingClients(ctx context.Context, tb *testbed, cores float64, res runResult) error {
-	warmup := cmp.Or(tb.Warmup, usualOrQuick(tb.runner, 3*time.Second, 0))
-	length := cmp.Or(tb.For, usualOrQuick(tb.runner, 4*time.Second, time.Second))
-	l, err := tb.startWarmFleet(ctx, separateClients)
-	if err != nil {
-		return err
-	}
-	leader, followers, err := tb.nodes.Leader(ctx)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(tb.chooseProfiled(ctx, l), tb.divideCPU(l, cores, smallMachinePeriod)); err != nil {
-		return err
-	}
-
-	pids := map[figure]int{leaderCPU: leader.Pid(), followerCPU: followers[0].Pid(), callersCPU: l.Programs()[0].Pid()}
-	var before, after runResult
-	var meterErr error
-	metered := make(chan struct{})
-	go func() {
-		defer close(metered)
-		_ = surge.Sleep(ctx, warmup)
-		tb.toggleProfiles()
-		defer tb.toggleProfiles()
-		if before, meterErr = cpuMicroseconds(pids); meterErr == nil {
-			_ = surge.Sleep(ctx, length)
-			after, meterErr = cpuMicroseconds(pids)
-		}
-	}()
-
-	from := time.Now()
-	res[waitingRate], err = l.MeasureCapacity(ctx, l.ClientCount(), warmup, length)
-	<-metered
-	if err := errors.Join(err, meterErr); err != nil {
-		return err
-	}
-
-	for f := range pids {
-		res[f] = (after[f] - before[f]) / (res[waitingRate] * length.Seconds())
-	}
-	_, err = tb.finish(ctx, false)
-	all := l.FiguresBetween(from, time.Now())
-	res[failedCalls] = float64(all.Failed)
-	res[medianTime] = milliseconds(all.Median)
-	res[p99Time] = milliseconds(all.P99)
-	return err
-}
-
-// cpuMicroseconds returns the processor time that processes have used so far.
-func cpuMicroseconds(pids map[figure]int) (runResult, error) {
-	res := runResult{}
-	for f, pid := range pids {
-		used, err := host.TreeCPU([]int{pid})
-		if err != nil {
-			return nil, err
-		}
-		res[f] = float64(used.Microseconds())
-	}
-	return res, nil
 }
 
 // pauseLeader stops the leader's process under a light load, until the orders are prompt again.
@@ -317,57 +246,4 @@ func measureBesideShortDeadlines(ctx context.Context, tb *testbed, _ float64, re
 	res[failedCalls] = float64(alone.Failed + beside.Failed)
 	_, err := tb.auditKeys(ctx)
 	return err
-}
-
-// connectToSlowCluster slows the cluster's entries, and keeps it busy with plain callers that wait. Then 300
-// more connect within a second, and each places one order.
-func connectToSlowCluster(
-	slow func(*testbed, context.Context) error,
-) func(context.Context, *testbed, float64, runResult) error {
-	const within, busyBefore = time.Second, 2 * time.Second
-	return func(ctx context.Context, tb *testbed, _ float64, res runResult) error {
-		if err := slow(tb, ctx); err != nil {
-			return err
-		}
-
-		busy, err := tb.startFleet(ctx, plainServices, tb.cluster)
-		if err != nil {
-			return err
-		}
-		late, err := tb.startFleet(ctx, callerFleet{300, plainServices.flags}, tb.cluster)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(busy.WarmUpClients(ctx), tb.chooseProfiled(ctx, busy)); err != nil {
-			return err
-		}
-
-		working, stop := context.WithCancel(ctx)
-		defer stop()
-		stopped := make(chan struct{})
-		go func() {
-			defer close(stopped)
-			_, _ = busy.MeasureCapacity(working, usualOrQuick(tb.runner, 256, 4), 0, time.Hour) // it ends with working
-		}()
-		_ = surge.Sleep(ctx, busyBefore)
-
-		tb.toggleProfiles()
-		from := time.Now()
-		err = errors.Join(late.SendOneOrderPerClient(ctx, within), late.Drain(ctx))
-		to := time.Now()
-		tb.toggleProfiles()
-		stop()
-		<-stopped
-		if err != nil {
-			return err
-		}
-
-		theirs := late.FiguresBetween(from, to)
-		res[medianTime] = milliseconds(theirs.Median)
-		res[p99Time] = milliseconds(theirs.P99)
-		res[failedCalls] = float64(theirs.Failed)
-		res[busyRate] = busy.FiguresBetween(from, to).Goodput
-		_, err = tb.finish(ctx, false)
-		return err
-	}
 }

@@ -16,37 +16,18 @@ import (
 	"github.com/onced/onced/tools/bench/setup"
 )
 
-// standaloneParts are the parts that are no row of the table surge.
-var standaloneParts = []struct {
-	part    string
-	measure func(*runner, context.Context) error
-}{
-	{"goodput", (*runner).measureGoodput},
-	{"gateway-memory", (*runner).measureGatewayMemory},
-	{"profile", (*runner).takeProfiles},
-}
+const goodputPart = "goodput"
 
-// GoSurgeParts returns the rows of the table surge whose callers are Go clients or gateways.
-func GoSurgeParts() []string { return surgeParts(goScenarios) }
-
-// LanguageSurgeParts returns the rows of the table surge whose callers are in other languages.
-func LanguageSurgeParts() []string { return surgeParts(languageScenarios()) }
-
-func surgeParts(scenarios []surgeScenario) (parts []string) {
-	for _, s := range scenarios {
+// SurgeParts returns the rows of the table surge.
+func SurgeParts() (parts []string) {
+	for _, s := range surgeScenarios {
 		parts = append(parts, s.part)
 	}
 	return parts
 }
 
 // Parts returns the names of all parts.
-func Parts() []string {
-	parts := slices.Concat(GoSurgeParts(), LanguageSurgeParts(), FleetParts(), ComparedFleetParts(), SharedClientParts())
-	for _, a := range standaloneParts {
-		parts = append(parts, a.part)
-	}
-	return parts
-}
+func Parts() []string { return slices.Concat(SurgeParts(), FleetParts(), []string{goodputPart}) }
 
 // The names of the systems, as in --systems.
 const (
@@ -61,8 +42,6 @@ type runner struct {
 	root   string // of the repository
 	builds []*oncedBuild
 	seed   uint64 // of the last load
-
-	profiling *oncedBuild // once it is built
 }
 
 // Run measures those of the parts that are its own. Each is published when it ends. One that
@@ -95,7 +74,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 	}
 
 	var rows []string
-	for _, s := range slices.Concat(goScenarios, languageScenarios()) {
+	for _, s := range surgeScenarios {
 		measure(s.part, func() error {
 			more, err := r.measureSurgeScenario(ctx, s)
 			rows = append(rows, more...)
@@ -107,12 +86,10 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 		failed = append(failed, r.Publish("surge-machine", r.describeRun()+"\n", true))
 	}
 
-	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios, workerScenarios) {
+	for _, sc := range fleetScenarios {
 		measure(sc.part, func() error { return r.measureScenario(ctx, sc) })
 	}
-	for _, a := range standaloneParts {
-		measure(a.part, func() error { return a.measure(r, ctx) })
-	}
+	measure(goodputPart, func() error { return r.measureGoodput(ctx) })
 	return errors.Join(append(failed, ctx.Err())...)
 }
 

@@ -28,59 +28,41 @@ var fleetScenarios = []scenario{
 	{"leader-hangs", "The leader hangs under Go clients with their defaults", 0, pauseLeader},
 }
 
-var comparedScenarios = []scenario{
-	{"clients-rate", "1,000 Go clients that wait for their responses", 0.25, measureWaitingClients},
-	{"newcomers-far", "New callers of a busy cluster whose nodes are 120 ms apart", 0, connectToSlowCluster((*testbed).delayPeerTraffic)},
-	{"newcomers-slow-disks", "New callers of a busy cluster whose syncs take 110 ms", 0, connectToSlowCluster((*testbed).slowDisks)},
-}
-
 // nodeFlags are the settings that differ from a node's defaults, by part.
 var nodeFlags = map[string][]string{"plain-restart": {"--drain-delay", "5s"}} // as in the Helm chart
 
-// FleetParts returns the scenarios of many separate connections whose figures stand alone.
-func FleetParts() []string { return scenarioParts(fleetScenarios) }
-
-// ComparedFleetParts returns the scenarios whose figures are meant to be compared with another build.
-func ComparedFleetParts() []string { return scenarioParts(comparedScenarios) }
-
-func scenarioParts(all []scenario) (parts []string) {
-	for _, sc := range all {
+// FleetParts returns the scenarios of many separate connections.
+func FleetParts() (parts []string) {
+	for _, sc := range fleetScenarios {
 		parts = append(parts, sc.part)
 	}
 	return parts
 }
 
 const (
-	noOutcome        figure = "keys that ran and have no outcome"
-	otherLeasesLost  figure = "leases that another namespace lost, of 4"
-	otherFailed      figure = "failed calls of that namespace"
-	probesFailed     figure = "readiness probes that failed"
-	slowestProbe     figure = "slowest readiness probe, ms"
-	statusFailed     figure = "calls of `onced status` that failed"
-	slowestStatus    figure = "slowest `onced status`, ms"
-	peakMemory       figure = "peak memory of a node, MiB"
-	peakFiles        figure = "peak of open files at a node"
-	restartTook      figure = "seconds for the three restarts"
-	waitingRate      figure = "orders a second"
-	leaderCPU        figure = "leader's CPU for an order, µs"
-	followerCPU      figure = "a follower's CPU for an order, µs"
-	callersCPU       figure = "callers' CPU for an order, µs"
-	medianAlone      figure = "median time of a call alone, ms"
-	medianTime       figure = "median time of a call, ms"
-	againstAlone     figure = "median time against alone"
-	p99Time          figure = "p99 of the time of a call, ms"
-	p99AgainstMedian figure = "p99 against the median"
-	longestCall      figure = "longest call, ms"
-	busyRate         figure = "orders a second of the busy callers"
+	noOutcome       figure = "keys that ran and have no outcome"
+	otherLeasesLost figure = "leases that another namespace lost, of 4"
+	otherFailed     figure = "failed calls of that namespace"
+	probesFailed    figure = "readiness probes that failed"
+	slowestProbe    figure = "slowest readiness probe, ms"
+	statusFailed    figure = "calls of `onced status` that failed"
+	slowestStatus   figure = "slowest `onced status`, ms"
+	peakMemory      figure = "peak memory of a node, MiB"
+	peakFiles       figure = "peak of open files at a node"
+	restartTook     figure = "seconds for the three restarts"
+	medianAlone     figure = "median time of a call alone, ms"
+	medianTime      figure = "median time of a call, ms"
+	againstAlone    figure = "median time against alone"
+	longestCall     figure = "longest call, ms"
 )
 
 // scenarioFigures is the order of the rows.
 var scenarioFigures = []figure{
-	capacity, offered, goodput, waitingRate, medianAlone, medianTime,
-	againstAlone, p99Time, p99AgainstMedian, longestCall, busyRate,
+	capacity, offered, goodput, medianAlone, medianTime,
+	againstAlone, longestCall,
 	failedCalls, noOutcome, unsettledKeys, elections, otherLeasesLost, otherFailed, recovery, restartTook,
 	probesFailed, slowestProbe, statusFailed, slowestStatus, peakMemory, peakFiles, newConnections,
-	leaderCPU, followerCPU, callersCPU, lateness,
+	lateness,
 }
 
 // headlines are the figures that also go into the summary, by part.
@@ -94,21 +76,13 @@ var headlines = map[string][]figure{
 
 // measureScenario plays a scenario with the builds in turn, each time on a new cluster, and
 // publishes its table.
-func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
-	builds := slices.Clone(r.builds)
-	if r.Profiles != "" && builds[0].name == nameOnced {
-		if builds[0], err = r.profilingBuild(ctx); err != nil {
-			return err
-		}
-	}
-
+func (r *runner) measureScenario(ctx context.Context, sc scenario) error {
 	cores := cmp.Or(r.Cores, sc.cores)
-	runs := make([][]runResult, len(builds))
+	runs := make([][]runResult, len(r.builds))
 	for round := range r.rounds() {
-		for i, b := range builds {
+		for i, b := range r.builds {
 			res := runResult{}
 			err := r.withTestbed(ctx, b, func(tb *testbed) error {
-				tb.part = sc.part
 				return sc.play(ctx, tb, cores, res)
 			}, nodeFlags[sc.part]...)
 			if err != nil {
@@ -124,8 +98,7 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 		method = fmt.Sprintf("Each node has %g of a core. %s", cores, method)
 	}
 	fmt.Printf("%s:\n\n", sc.title)
-	hasBlock := !slices.Contains(SharedClientParts(), sc.part) // the page has only their comparison
-	err = r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.describeRun(), method), hasBlock)
+	err := r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.describeRun(), method), true)
 
 	for _, f := range headlines[sc.part] {
 		median := formatNumber(table.Median(valuesOf(f, runs[0])))

@@ -10,15 +10,11 @@ import (
 
 // This runs each scenario at a tiny size. It checks the results, not the speed.
 func TestEachScenarioMeasuresItsHeadlineFigures(t *testing.T) {
-	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios, workerScenarios) {
+	for _, sc := range fleetScenarios {
 		if sc.part == "plain-fivefold" {
 			continue // it has the same code as plain-threefold
 		}
 		t.Run(sc.part, func(t *testing.T) {
-			if _, err := exec.LookPath("strace"); err != nil && sc.part == "newcomers-slow-disks" {
-				t.Skipf("strace is not installed: %v", err)
-			}
-
 			r := newQuickRunner(t)
 			r.For = time.Second
 			res := runResult{}
@@ -32,20 +28,19 @@ func TestEachScenarioMeasuresItsHeadlineFigures(t *testing.T) {
 					t.Errorf("the result of the scenario lacks the figure %q", f)
 				}
 			}
-			// An order is two calls, and each needs a round trip or a sync.
-			slowed := sc.part == "hurried" || strings.HasPrefix(sc.part, "newcomers")
-			if slowed && res[medianTime] < 2*milliseconds(syncDelay) {
+			// An order is two calls, and each needs a round trip.
+			if sc.part == "hurried" && res[medianTime] < 2*milliseconds(roundTrip) {
 				t.Errorf("the cluster was not slowed: %s; want a median of at least %v",
-					res.text(scenarioFigures), 2*syncDelay)
+					res.text(scenarioFigures), 2*roundTrip)
 			}
 		})
 	}
 }
 
 func TestAScenarioIsComparedByItsMedians(t *testing.T) {
-	ours := []runResult{{waitingRate: 300, failedCalls: 0}, {waitingRate: 1200, failedCalls: 0}, {waitingRate: 600, failedCalls: 0}}
-	theirs := []runResult{{waitingRate: 400, failedCalls: 0}}
-	const want = "| orders a second | 600 | 300 to 1,200 | 400 | 400 | 1.50 x |\n| failed calls | 0 | 0 | 0 | 0 | – |\n"
+	ours := []runResult{{longestCall: 300, failedCalls: 0}, {longestCall: 1200, failedCalls: 0}, {longestCall: 600, failedCalls: 0}}
+	theirs := []runResult{{longestCall: 400, failedCalls: 0}}
+	const want = "| longest call, ms | 600 | 300 to 1,200 | 400 | 400 | 1.50 x |\n| failed calls | 0 | 0 | 0 | 0 | – |\n"
 	if got := scenarioTable([][]runResult{ours, theirs}).String(); !strings.HasSuffix(got, want) {
 		t.Errorf("table of two builds:\n%swant at its end:\n%s", got, want)
 	}

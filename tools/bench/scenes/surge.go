@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/onced/onced/internal/lab/surge"
@@ -16,7 +15,7 @@ import (
 type surgeScenario struct {
 	part, title string
 	callers     string
-	count       int     // of clients, gateways or processes
+	count       int     // of clients or gateways
 	cores       float64 // of each node
 	play        surgeAction
 }
@@ -25,24 +24,13 @@ type surgeScenario struct {
 // res, and returns the span whose orders count.
 type surgeAction func(ctx context.Context, s *testbed, l *surge.Load, res runResult) (from, to time.Time, err error)
 
-var goScenarios = []surgeScenario{
+var surgeScenarios = []surgeScenario{
 	{"kill-100", "leader killed under 100 clients", goClients, 100, 0.5, killLeader(700)},
 	{"kill-1000", "leader killed under 1,000 clients", goClients, 1000, 0.5, killLeader(700)},
 	{"kill-gateways", "leader killed under 10 gateways", gateways, 10, 0.5, killLeader(500)},
 	{"twice", "twice the capacity, 8 clients", goClients, 8, 0.25, overloadCluster(2)},
 	{"fivefold", "five times the capacity, 8 clients", goClients, 8, 0.125, overloadCluster(5)},
 	{"crowd", "3,000 callers connect in 2 s", goClients, 3, 0.25, connectManyClients},
-}
-
-func languageScenarios() (scenarios []surgeScenario) {
-	for _, language := range []string{python, typeScript, java} {
-		name := strings.ToLower(language)
-		scenarios = append(scenarios,
-			surgeScenario{name + "-twice", language + ": twice the capacity, one process", language, 1, 0.1, overloadCluster(2)},
-			surgeScenario{name + "-many", language + ": twice the capacity, 16 processes", language, 16, 0.1, overloadCluster(2)},
-			surgeScenario{name + "-kill", language + ": leader killed under 16 processes", language, 16, 0.5, killLeader(300)})
-	}
-	return scenarios
 }
 
 const (

@@ -10,8 +10,8 @@ import (
 
 // This runs scenarios at a tiny size, and writes their rows. It checks the results, not the speed.
 func TestSurgeScenariosRunAndWriteTheirTableRows(t *testing.T) {
-	for _, sc := range slices.Concat(goScenarios, languageScenarios()) {
-		if !slices.Contains([]string{"kill-gateways", "twice", "crowd", "python-kill", "typescript-kill", "java-kill"}, sc.part) {
+	for _, sc := range surgeScenarios {
+		if !slices.Contains([]string{"kill-gateways", "twice", "crowd"}, sc.part) {
 			continue // it has the same code as one of these
 		}
 		t.Run(sc.part, func(t *testing.T) {

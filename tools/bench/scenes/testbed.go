@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/surge"
@@ -17,14 +16,12 @@ import (
 // testbed is a new cluster with TLS and tokens, and its callers.
 type testbed struct {
 	*runner
-	part     string
 	build    *oncedBuild
 	nodes    *localcluster.Cluster
 	cluster  surge.Cluster
 	limits   cpuLimits
 	loads    []*surge.Load
 	tenants  map[*surge.Load]surge.Cluster // where the keys of a fleet are
-	profiled map[string]*localcluster.Process
 	gateways []*localcluster.Process
 	delays   delay.Delays
 }
@@ -65,17 +62,10 @@ func (r *runner) newLoad() *surge.Load {
 	return surge.New(r.seed)
 }
 
-// addLoad starts a load with so many Go clients, gateways, or processes of another language.
+// addLoad starts a load with so many Go clients or gateways.
 func (tb *testbed) addLoad(ctx context.Context, callers string, count int) (*surge.Load, error) {
 	l := tb.newLoad()
 	tb.loads = append(tb.loads, l)
-	if callers != goClients && callers != gateways {
-		program, err := tb.languageProgram(ctx, tb.build, callers)
-		if err != nil {
-			return nil, err
-		}
-		return l, l.StartCallerPrograms(ctx, tb.cluster, program, count)
-	}
 	line, err := tb.buildGoCallers(ctx, tb.build)
 	if err != nil {
 		return nil, err
@@ -87,9 +77,6 @@ func (tb *testbed) addLoad(ctx context.Context, callers string, count int) (*sur
 	return l, err
 }
 
-// warmups are how long callers work before a scenario, for their compilers.
-var warmups = map[string]time.Duration{typeScript: 2 * time.Second, java: 8 * time.Second}
-
 // connectedLoad adds a load, connects its clients, and then shares out the processors.
 func (tb *testbed) connectedLoad(ctx context.Context, callers string, count int, cores float64) (*surge.Load, error) {
 	l, err := tb.addLoad(ctx, callers, count)
@@ -98,11 +85,6 @@ func (tb *testbed) connectedLoad(ctx context.Context, callers string, count int,
 	}
 	if err := l.WarmUpClients(ctx); err != nil {
 		return nil, err
-	}
-	if warmup := warmups[callers]; warmup > 0 {
-		if _, err := l.MeasureCapacity(ctx, 2*count, 0, warmup); err != nil {
-			return nil, err
-		}
 	}
 	return l, tb.divideCPU(l, cores, containerPeriod)
 }

@@ -20,7 +20,6 @@ type Options struct {
 	Baseline       string // the release that the part archive compares with
 	OncedArgs      []string
 	Etcd, Valkey   string
-	Diom           string
 	Commit         string
 
 	Only, Systems []string
@@ -56,7 +55,6 @@ func (o *Options) Flags() *flag.FlagSet {
 	})
 	f.StringVar(&o.Etcd, "etcd", "etcd", "the `binary` of etcd")
 	f.StringVar(&o.Valkey, "valkey", "valkey-server", "the `binary` of Valkey")
-	f.StringVar(&o.Diom, "diom", "diom-server", "the `binary` of Diom, in the clone where it was built")
 	f.StringVar(&o.Commit, "commit", "unknown", "the `commit` that is measured")
 
 	f.Func("only", "these `parts`, instead of those named before the flags", nameListParser(&o.Only))
@@ -68,13 +66,12 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
 	f.DurationVar(&o.For, "for", 0, "time of each system in a round beside the peers (default 1.2s, in distance 3s); "+
-		"of an overload, a step of goodput, a profile, or the part life")
+		"of an overload, a step of goodput, or the part life")
 	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 400ms, in distance 6s)")
 	f.Float64Var(&o.Cores, "cores", 0,
 		"how much of a core each node gets under a load that does not wait (default: by the part)")
 
-	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for profiles of the Go callers of each part, "+
-		"or for CPU profiles of the nodes and callers in the parts profile, fleets and fleets-compared")
+	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for profiles of the Go callers of each part beside the peers")
 	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the records of archive, count and bytes "+
 		"for later runs within a day, which add to them; on the disk of TMPDIR")
 	f.DurationVar(&o.MakeFor, "make-for", 0,

@@ -50,8 +50,6 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 	clients := flags.Int("clients", 0, "the `number` of clients, each with connections of its own")
 	claimWithin := flags.Duration("claim-timeout", claimTimeout, "the ClaimTimeout of their calls; 0 is the library's default")
 	hurriedEvery := flags.Duration("hurried-every", 0, "each client also makes a call with a deadline of 100 ms so often")
-	unbatched := flags.Bool("unbatched", false, "each call of the clients goes alone")
-	noDiscovery := flags.Bool("no-discovery", false, "the clients call only the nodes in ONCED_ENDPOINTS")
 	plain := flags.Bool("plain", false, "the clients are services that use no client library")
 	careful := flags.Bool("careful", false, "those have at most 8 reserves in progress, and repeat a commit for 30 s")
 	gateways := flags.String("gateways", "", "call the gateways at these `addresses` instead")
@@ -70,12 +68,6 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 		callers, err = p.plainCallers(*clients, *careful)
 	default:
 		var options []client.Option
-		if *unbatched {
-			options = append(options, client.WithoutBatching())
-		}
-		if *noDiscovery {
-			options = append(options, client.WithoutDiscovery())
-		}
 		callers, err = p.libraryCallers(*clients, *claimWithin, *hurriedEvery, options)
 	}
 	if err != nil {
