@@ -20,7 +20,12 @@ import (
 var (
 	errBeginsWithNUL = errors.New("the text has NUL bytes, as UTF-32 has, or UTF-16 without a byte order mark: save it as UTF-8")
 	errDamagedUTF16  = errors.New("the text is damaged UTF-16, with half of a character: export it again, as UTF-8")
+	errZeroedBlock   = errors.New("the text is damaged by a block of NUL bytes, as a crash leaves one: export or copy it again")
 )
+
+// zeroedBlockNULs is how many NUL characters a lost sector of 512 bytes leaves in UTF-16. Such a gap can hide
+// rows of a ledger, and join the rest of two others into a valid one.
+const zeroedBlockNULs = 256
 
 // Read returns the decoded text of a file.
 func Read(name string) ([]byte, error) {
@@ -44,7 +49,7 @@ func Decode(saved []byte) ([]byte, error) {
 	return text, nil
 }
 
-// NewReader decodes a file of any size. It returns the text before any damage, and then an error.
+// NewReader decodes a file of any size. It returns the text up to any damage, and then an error.
 func NewReader(saved io.Reader) io.Reader {
 	return transform.NewReader(saved, &strictDecoder{Transformer: unicode.BOMOverride(transform.Nop)})
 }
@@ -53,23 +58,33 @@ func NewReader(saved io.Reader) io.Reader {
 type strictDecoder struct {
 	transform.Transformer
 	decodedBytes int
+	trailingNULs int // at the end of the text so far
 }
 
 func (d *strictDecoder) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
 	written, read, err = d.Transformer.Transform(dst, src, atEOF)
 	text := dst[:written]
 
-	// A later NUL is left to the parser: some tools end a PEM file with one.
+	// A single later NUL is left to the parser: some tools end a PEM file with one.
 	if d.decodedBytes < 2 && slices.Contains(text[:min(written, 2-d.decodedBytes)], 0) {
 		return 0, 0, errBeginsWithNUL
 	}
 	d.decodedBytes += written
 
+	for at, b := range text {
+		if b != 0 {
+			d.trailingNULs = 0
+		} else if d.trailingNULs++; d.trailingNULs == zeroedBlockNULs {
+			text, err = text[:at], errZeroedBlock
+			break
+		}
+	}
+
 	// The library reports no damage, but puts U+FFFD in its place.
-	if at := bytes.Index(text, []byte("\ufffd")); at >= 0 && !encodesBackTo(text, src[:read]) {
+	if at := bytes.Index(text, []byte("\ufffd")); at >= 0 && !encodesBackTo(dst[:written], src[:read]) {
 		return at, read, errDamagedUTF16
 	}
-	return written, read, err
+	return len(text), read, err
 }
 
 // encodesBackTo reports whether saved, after any byte order mark, is an exact encoding of text.

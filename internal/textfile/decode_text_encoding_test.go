@@ -12,6 +12,7 @@ import (
 
 func TestTextIsDecodedExactlyOrRefusedWithItsCause(t *testing.T) {
 	long, longUTF16 := strings.Repeat("a", 5000), strings.Repeat("a\x00", 5000)
+	zeros := func(n int) string { return strings.Repeat("\x00", n) }
 	for _, c := range []struct {
 		name, saved, want string
 		err               error
@@ -24,6 +25,7 @@ func TestTextIsDecodedExactlyOrRefusedWithItsCause(t *testing.T) {
 		{"Latin-1", "Zo\xeb", "Zo\xeb", nil},
 		{"Latin-1 after a mark", "\ufeffZo\xeb", "Zo\xeb", nil},
 		{"a final NUL", "ab\x00", "ab\x00", nil},
+		{"padded fields", strings.Repeat("ab"+zeros(200), 3), strings.Repeat("ab"+zeros(200), 3), nil},
 		{"U+FFFD in UTF-8", "\ufeff\ufffd" + long + "\ufffd", "\ufffd" + long + "\ufffd", nil},
 		{"UTF-16LE", "\xff\xfe\xe4\x00", "ä", nil},
 		{"UTF-16BE", "\xfe\xff\xd8\x34\xdd\x1e", "\U0001d11e", nil},
@@ -33,6 +35,8 @@ func TestTextIsDecodedExactlyOrRefusedWithItsCause(t *testing.T) {
 		{"UTF-16LE without a mark", "a\x00b\x00", "", errBeginsWithNUL},
 		{"UTF-16BE without a mark", "\x00a\x00b", "", errBeginsWithNUL},
 		{"UTF-32", "\xff\xfe\x00\x00a\x00\x00\x00", "", errBeginsWithNUL},
+		{"a zeroed sector", long + zeros(512) + "b", long + zeros(255), errZeroedBlock},
+		{"a zeroed sector in UTF-16", "\xff\xfea\x00b\x00" + zeros(512) + "c\x00", "ab" + zeros(255), errZeroedBlock},
 		{"half of a unit", "\xff\xfea\x00b", "a", errDamagedUTF16},
 		{"a first surrogate at the end", "\xfe\xff\xd8\x34", "", errDamagedUTF16},
 		{"a first surrogate alone", "\xfe\xff\x00a\xd8\x34\x00b", "a", errDamagedUTF16},
