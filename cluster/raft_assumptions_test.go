@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // These tests check the library itself, for what docs/internals/raft.md says that we rely on.
@@ -108,7 +110,7 @@ func TestRaftRejectsOnlyEntriesThatItHasNotAppended(t *testing.T) {
 					c.meanwhile(leader)
 					synctest.Wait()
 				}
-				if err := <-leader.startApply("second"); !errors.Is(err, c.want) || commitStatusOfRaftError(err) != rejected {
+				if err := nodetest.Receive(t, leader.startApply("second")); !errors.Is(err, c.want) || commitStatusOfRaftError(err) != rejected {
 					t.Errorf("second entry: err = %v, want it rejected with %q", err, c.want)
 				}
 
@@ -121,7 +123,7 @@ func TestRaftRejectsOnlyEntriesThatItHasNotAppended(t *testing.T) {
 				if leader.hasAppended("second") {
 					t.Error("raft has appended the second entry, which it rejected")
 				}
-				if err := <-first; !leader.hasAppended("first") || commitStatusOfRaftError(err) == rejected {
+				if err := nodetest.Receive(t, first); !leader.hasAppended("first") || commitStatusOfRaftError(err) == rejected {
 					t.Errorf("first entry: appended = %t, err = %v; want it appended, and not rejected", leader.hasAppended("first"), err)
 				}
 			})
@@ -146,12 +148,12 @@ func TestRaftAppliedIndexCoversOnlyCommittedEntries(t *testing.T) {
 		// n2 stores the first entry when the leader already has the second, which no follower stores.
 		failAppends(n3)
 		leaderHasBoth := make(chan struct{})
-		n2.setHooks(bareRaftHooks{beforeAppend: func([]*raft.Log) error { <-leaderHasBoth; return nil }})
+		n2.setHooks(bareRaftHooks{beforeAppend: func([]*raft.Log) error { nodetest.Receive(t, leaderHasBoth); return nil }})
 		first := leader.startApply("committed")
 		leader.startApply("uncommitted")
 		failAppends(n2)
 		close(leaderHasBoth)
-		leader.must(<-first)
+		leader.must(nodetest.Receive(t, first))
 		check("the leader", leader, committed)
 
 		leader.stop()
@@ -198,11 +200,11 @@ func TestRaftStoresASnapshotFirstAndKeepsTheLogStillUntilItIsRestored(t *testing
 		}})
 		appended := make(chan error, 1)
 		go func() {
-			<-restoring
+			nodetest.Receive(t, restoring)
 			appended <- follower.receiveAppend(term, last, 0, &raft.Log{Index: last + 1, Term: term})
 		}()
 		follower.must(follower.receiveSnapshot(term, snapshot))
-		if err := <-appended; err != nil {
+		if err := nodetest.Receive(t, appended); err != nil {
 			t.Errorf("the append that came during Restore: err = %v, want it stored afterwards", err)
 		}
 
@@ -219,7 +221,7 @@ func TestRaftStoresOnlyTheThreeKeysThatSurviveARestart(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		n1, _, _ := startBareRafts(t, t.TempDir())
-		n1.must(<-n1.startApply("a command"))
+		n1.must(nodetest.Receive(t, n1.startApply("a command")))
 		n1.must(n1.DemoteVoter("n2", 0, 0).Error())
 		n1.must(n1.Snapshot().Error())
 		later, last := n1.CurrentTerm()+1, n1.LastIndex()
@@ -246,7 +248,7 @@ func TestRaftNeedsOnlyIndexTermTypeAndDataOfAnEntry(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		n1, n2, n3 := startBareRafts(t, t.TempDir())
 		n1.transport.Disconnect("n3") // it will get these entries from the disk
-		n1.must(<-n1.startApply("a command"))
+		n1.must(nodetest.Receive(t, n1.startApply("a command")))
 		n1.must(n1.AddNonvoter("n4", "n4", 0, 0).Error())
 		entries, members := n1.appendedEntries(), n1.GetConfiguration().Configuration()
 		for _, l := range entries {
