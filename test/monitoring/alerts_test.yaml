@@ -26,8 +26,11 @@ tests:
       - &voters2 {series: 'onced_voters{job="pay",instance="b"}', values: '3x400'}
       - &voters3 {series: 'onced_voters{job="pay",instance="c"}', values: '3x400'}
       - &reachable1 {series: 'onced_voters_reachable{job="pay",instance="a"}', values: '3x400'}
+      - &counted1 {series: 'onced_voters_counted{job="pay",instance="a"}', values: '3x400'}
       - &reachable2 {series: 'onced_voters_reachable{job="pay",instance="b"}', values: '3x400'}
+      - &counted2 {series: 'onced_voters_counted{job="pay",instance="b"}', values: '3x400'}
       - &reachable3 {series: 'onced_voters_reachable{job="pay",instance="c"}', values: '3x400'}
+      - &counted3 {series: 'onced_voters_counted{job="pay",instance="c"}', values: '3x400'}
       - {series: 'onced_applied_index{job="pay",instance="a"}', values: '1000+100x400'}
       - {series: 'onced_applied_index{job="pay",instance="b"}', values: '700+100x400'}
     promql_expr_test:
@@ -42,6 +45,7 @@ tests:
       - &known {series: 'onced_leader_known{job="one",instance="a"}', values: '1x400'}
       - &voters {series: 'onced_voters{job="one",instance="a"}', values: '1x400'}
       - &reachable {series: 'onced_voters_reachable{job="one",instance="a"}', values: '1x400'}
+      - &counted {series: 'onced_voters_counted{job="one",instance="a"}', values: '1x400'}
       # 10 per second. 1 in 200 is refused, and 1 in 150 is a conflict.
       - &granted {series: 'onced_requests_total{job="one",instance="a",namespace="default",operation="reserve",outcome="reserved"}', values: '0+150x400'}
       - {series: 'onced_requests_total{job="one",instance="a",namespace="default",operation="reserve",outcome="overloaded"}', values: '0+0.75x400'}
@@ -87,7 +91,9 @@ tests:
       - {series: 'onced_voters{job="pay",instance="a"}', values: '3x360 stale'}
       - {series: 'onced_voters{job="pay",instance="b"}', values: '3x240 stale'}
       - {series: 'onced_voters_reachable{job="pay",instance="a"}', values: '3x120 2x120 1x120 stale'}
+      - {series: 'onced_voters_counted{job="pay",instance="a"}', values: '3x120 2x120 1x120 stale'}
       - {series: 'onced_voters_reachable{job="pay",instance="b"}', values: '3x120 2x120 stale'}
+      - {series: 'onced_voters_counted{job="pay",instance="b"}', values: '3x120 2x120 stale'}
       # Consequences of the outage, which must not cause alerts of their own.
       - {series: 'onced_write_wait_seconds{job="pay",instance="a"}', values: '0x240 15+15x119 stale'}
       - {series: 'onced_oldest_uncertain_seconds{job="pay",instance="a",namespace="default"}', values: '0x240 90000x120 stale'}
@@ -101,6 +107,7 @@ tests:
       - *known
       - *voters
       - *reachable
+      - *counted
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 29m, exp_samples: []}
       - expr: ALERTS{alertstate="firing"}
@@ -123,6 +130,7 @@ tests:
       - *known2
       - *voters1
       - *reachable1
+      - *counted1
       - {series: 'onced_write_wait_seconds{job="pay",instance="a"}', values: '0x100 15+15x300'}
       - {series: 'onced_write_wait_seconds{job="pay",instance="b"}', values: '0x120 15+15x280'}
       - {series: 'onced_ready{job="pay",instance="a"}', values: '1x100 0x300'}
@@ -151,6 +159,7 @@ tests:
       - *known1
       - {series: 'onced_voters{job="pay",instance="a"}', values: '5x400'}
       - {series: 'onced_voters_reachable{job="pay",instance="a"}', values: '5x40 4x400'}
+      - {series: 'onced_voters_counted{job="pay",instance="a"}', values: '5x40 4x400'}
       - {series: 'onced_applied_index{job="pay",instance="a"}', values: '0+100x400'}
       - {series: 'onced_applied_index{job="pay",instance="c"}', values: '0+100x60 6000+50x400'}
     promql_expr_test:
@@ -330,6 +339,7 @@ tests:
       - *known1
       - {series: 'onced_voters{job="pay",instance="a"}', values: '5x400'}
       - {series: 'onced_voters_reachable{job="pay",instance="a"}', values: '5x40 4x400'}
+      - {series: 'onced_voters_counted{job="pay",instance="a"}', values: '5x40 4x400'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 1h
