@@ -14,7 +14,7 @@ var ownFiles = map[Service][]string{
 		"onced.toml", "archive.env", keyFile, sealedKeyFile,
 		"tls/ca.crt", "tls/node.crt", "tls/node.key", "tls/tls.crt", "tls/tls.key",
 	},
-	Gateway: {"gateway.toml", "gateway.token", "ca.crt"},
+	Gateway: {"gateway.toml", "gateway.token", "ca.crt", "probe.headers"},
 }
 
 // editorCopyPattern matches the name of an editor's copy or lock. One of its groups is the name of the original.
