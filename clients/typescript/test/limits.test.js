@@ -40,6 +40,6 @@ test("a guard records a response up to the limit of its namespace, and sends no 
     assert.ok((await (await guarded(newKeyedRequest(key))).text()) === text);
     const retry = await guarded(newKeyedRequest(key));
     assert.deepEqual([retry.status, (await retry.text()) === text], [status, status === 200]);
-    assert.equal(calls.splice(0).some(({ body }) => body.response?.body ?? body.response?.bodyBase64), status === 200);
+    assert.equal(calls.some(({ body }) => body.key === key && (body.response?.body ?? body.response?.bodyBase64)), status === 200);
   }
 });

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 import { idempotent as forExpress } from "../dist/express.js";
-import { NotStarted, onced } from "../dist/index.js";
+import { NotStarted } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { idempotent as forWeb } from "../dist/web.js";
-import { newClient, startProxy, startServer, requireModule, newKey, newKeyedRequest, captureWarnings } from "./support.js";
+import { newClient, startServer, requireModule, newKey, newKeyedRequest, captureWarnings } from "./support.js";
 
 const honoGuard = (name) => async (_, client, rules, handler) => {
   const guard = forWeb(client, { caller: "none", ...rules }, async (_, c, next) => (await next(), c.res));

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 import { idempotent as forExpress } from "../dist/express.js";
-import { Uncertain, keyOf } from "../dist/index.js";
+import { Uncertain } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { attemptOf, idempotent as forWeb } from "../dist/web.js";
 import { startServer, requireModule, newClient, newKey, newKeyedRequest, throwing, captureWarnings } from "./support.js";
