@@ -115,7 +115,18 @@ func (r release) unpackFixture(t *testing.T) (*deployment, *dataShownByRelease) 
 	seen := new(dataShownByRelease)
 	must(0, json.Unmarshal(must(os.ReadFile(d.path("observed.json")))(t), seen))(t)
 	d.writeFile("clock", fmt.Sprint(int64(time.Until(seen.At).Seconds())+2))
+	if r.migrate {
+		d.editSettingsOfPreview1()
+	}
 	return d, seen
+}
+
+// editSettingsOfPreview1 follows the upgrade page. The gateway's retries then show that key-mode makes the same keys.
+func (d *deployment) editSettingsOfPreview1() {
+	edit := strings.NewReplacer(`log-store = "bolt"`, "", `log-store = "wal"`, "", `mode = "/mode"`, `key-mode = "/mode"`)
+	for _, file := range must(filepath.Glob(d.path("*.toml")))(d.t) {
+		d.writeFile(filepath.Base(file), edit.Replace(string(must(os.ReadFile(file))(d.t))))
+	}
 }
 
 // buildOncedWithClockFile returns today's program, built to read the clock of a deployment. Without it the
