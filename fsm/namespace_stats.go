@@ -25,6 +25,10 @@ type NamespaceStats struct {
 	// those that it may not. Only the oldest claims are looked at: see maxRedriveClaimsRead.
 	Redrivable, NotRedrivable int64
 
+	// Takeover counts the uncertain claims that the next caller takes over. Only the oldest claims are looked
+	// at. The later ones count if the last of those does, because they were granted under the same policy.
+	Takeover int64
+
 	// OldestUncertain is the time since when the oldest uncertain claim has waited
 	// for a person; 0: there is none.
 	OldestUncertain Time
@@ -84,9 +88,9 @@ func (c *Census) countNamespaceRecords(m *Machine, nsc *namespaceWithCounts) Nam
 	st.Expired = expired.committed + expired.failed
 	st.ExpiredFailed, st.Kept = expired.failed, nsc.count[keptCount]
 	if pending := nsc.count[Pending]; pending > 0 {
-		c.findOldestAndCountRedrivable(m, nsc.ns, &st)
 		m.countClaimsUnderLease(nsc, c.now.Lease, &st)
 		st.Uncertain = pending - st.Pending
+		c.findOldestAndCountRedrivable(m, nsc.ns, &st)
 	}
 	return st
 }
@@ -102,7 +106,7 @@ const (
 // findOldestAndCountRedrivable finds the oldest claim that waits for a person, and counts those
 // that wait for a retry.
 func (c *Census) findOldestAndCountRedrivable(m *Machine, ns *Namespace, st *NamespaceStats) {
-	others := 0
+	others, readBefore := 0, c.read
 	m.store.engine.Scan(m.store.spanFromFirstLiveClaim(timeIndexID{kindPending, ns.Name}), func(indexKey, _ []byte) bool {
 		_, from, key := splitTimeIndexKey(indexKey)
 		if LeaseTime(from) > c.now.Lease {
@@ -123,7 +127,14 @@ func (c *Census) findOldestAndCountRedrivable(m *Machine, ns *Namespace, st *Nam
 		if st.OldestUncertain == 0 && !canTakeOverAfterLease(r, ns) {
 			st.OldestUncertain = r.UncertainSince()
 		}
-		return !enough && others < maxOtherClaimsRead
+		goOn := !enough && others < maxOtherClaimsRead
+		if canTakeOverAfterLease(r, ns) && !ns.Held() {
+			st.Takeover++
+			if !goOn {
+				st.Takeover += st.Uncertain - int64(c.read-readBefore)
+			}
+		}
+		return goOn
 	})
 }
 
@@ -226,6 +237,7 @@ func (s *NamespaceStats) add(o NamespaceStats) {
 	s.Kept += o.Kept
 	s.Redrivable += o.Redrivable
 	s.NotRedrivable += o.NotRedrivable
+	s.Takeover += o.Takeover
 	if s.OldestUncertain == 0 || o.OldestUncertain != 0 && o.OldestUncertain < s.OldestUncertain {
 		s.OldestUncertain = o.OldestUncertain
 	}

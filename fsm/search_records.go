@@ -12,6 +12,10 @@ type Search struct {
 	Status string // a status as callers see it; "": any
 	Prefix string // only keys that begin with it
 
+	// SentKeyText is looked for in the keys as sent, of those records for which MayReadSentKey returns true.
+	SentKeyText    string
+	MayReadSentKey func(*Record) bool // nil: of none
+
 	Limit       int   // the page ends when it has so many records
 	MostScanned int   // or when it has looked at so many
 	MostBytes   int64 // a larger response is not read
@@ -43,6 +47,7 @@ func (s *Search) In(v *View, namespace, after string, now Moment) (next string, 
 
 	keyAt := len(appendRecordID([]byte{kindRecord}, namespace, ""))
 	text, last := lowerASCII([]byte(s.Text)), []byte(after)
+	sentText := lowerASCII([]byte(s.SentKeyText))
 	goOn := true
 	v.state.Scan(span, func(id, value []byte) bool {
 		if more = !goOn || len(s.Found) >= s.Limit || s.Scanned >= s.MostScanned; more {
@@ -50,7 +55,7 @@ func (s *Search) In(v *View, namespace, after string, now Moment) (next string, 
 		}
 		last = append(last[:0], id[keyAt:]...)
 		s.buf = appendSearchableFields(append(s.buf[:0], last...), value)
-		if bytes.Contains(lowerASCII(s.buf), text) {
+		if bytes.Contains(lowerASCII(s.buf), text) || s.matchesSentKey(value, sentText) {
 			s.addIfStatusMatches(v, unpackRecord(value, namespace, string(last)), now)
 		}
 		s.Scanned++
@@ -62,6 +67,16 @@ func (s *Search) In(v *View, namespace, after string, now Moment) (next string, 
 		return "", false
 	}
 	return string(last), true
+}
+
+// matchesSentKey reports whether text is in the sent key of a record. Only pending records have one, and they
+// are few, so they are unpacked.
+func (s *Search) matchesSentKey(b packedRecord, text []byte) bool {
+	if s.MayReadSentKey == nil || binary.LittleEndian.Uint16(b)&flagStatus != uint16(Pending) {
+		return false
+	}
+	r := unpackRecord(b, "", "")
+	return bytes.Contains(lowerASCII([]byte(r.SentKey)), text) && s.MayReadSentKey(r)
 }
 
 // addIfStatusMatches puts r on the page if it has the status.

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"net/http"
 	"net/netip"
@@ -102,10 +103,14 @@ func (c *call) authenticate() *idem.Error {
 
 	lines := c.r.Header["Authorization"]
 	if len(lines) == 0 {
+		peer := ""
 		if a.peer != nil {
-			c.credential = credentialOfCertificateName(a.credentials(), a.peer(c.r))
+			peer = a.peer(c.r)
 		}
-		if c.credential == nil {
+		if peer == "" && a.credentials().HasAdmin() { // no entry that this node lacks could admit the caller
+			return c.countAndLogRefusal(refusedMissing, idem.CodeUnauthorized)
+		}
+		if c.credential = credentialOfCertificateName(a.credentials(), peer); c.credential == nil {
 			return c.denyAccess(refusedMissing, idem.CodeUnauthorized)
 		}
 		return nil
@@ -154,20 +159,24 @@ func credentialOfCertificateName(all *fsm.Credentials, peer string) *fsm.Credent
 	return nil
 }
 
-// denyAccess counts a refusal and returns it. The response and the metric leave out what the path
-// names. A node that may not know all credentials yet refuses nobody: it responds that the caller
-// should try again.
+// denyAccess refuses a credential. A node that may not know all credentials yet responds instead that the
+// caller should try again.
 func (c *call) denyAccess(reason string, code idem.Code) *idem.Error {
-	a := c.srv.access
 	if !c.srv.hasCaughtUpOnCredentials() {
 		return &idem.Error{
 			Code:       idem.CodeUnavailable,
 			Applied:    idem.AppliedNo,
 			RetryAfter: time.Second,
-			Detail:     c.srv.whyNotJoinedYet(),
+			Detail: cmp.Or(c.srv.whyNotJoinedYet(), "this node knows no such credential for this call, but has no leader or "+
+				"is behind it, so the credential may be new: check the API token, and try again"),
 		}
 	}
+	return c.countAndLogRefusal(reason, code)
+}
 
+// countAndLogRefusal returns a refusal. The response and the metric leave out what the path names.
+func (c *call) countAndLogRefusal(reason string, code idem.Code) *idem.Error {
+	a := c.srv.access
 	a.refusals.WithLabelValues(reason).Inc()
 	now, last := c.srv.now().UnixNano(), a.refusalLoggedAt.Load()
 	if now-last >= int64(refusalLogInterval) && a.refusalLoggedAt.CompareAndSwap(last, now) {

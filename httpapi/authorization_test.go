@@ -396,8 +396,8 @@ func TestUnknownAPITokenGets503UntilTheNodeCatchesUp(t *testing.T) {
 	reserve("order-0001", unknown).wantStatus(401)
 	node := ts.srv.node.(*fakeNode)
 	node.withLock(func() { node.checks = []idem.Check{{Name: "caughtUp"}} })
-	reserve("order-0002", unknown).wantStatus(503)
-	reserve("order-0003", nil).wantStatus(503)
+	reserve("order-0002", unknown).wantStatus(503).wantDetail("check the API token")
+	reserve("order-0003", nil).wantStatus(401) // a browser must get the sign-in form
 	reserve("order-0004", known).wantStatus(201)
 	node.withLock(func() { node.checks = []idem.Check{{Name: "caughtUp", OK: true}} })
 	reserve("order-0005", unknown).wantStatus(401)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/encryption"
 )
@@ -38,6 +39,8 @@ type call struct {
 	responses         []responseAsSubmitted // those that were put into commands
 	batchingMode      string                // the query parameter joined of a batch; "": its items come from one caller
 	usesOutcomeBudget bool                  // a batch of outcomes that is served although slow readers hold the response budget
+
+	attemptEndings map[string][]*fsmpb.AuditEntry // by key, once a refused resolve has asked for them
 
 	headerValues    headerValueArena
 	spareCommands   []fsm.Command // preallocated commands of a batch that are still unused

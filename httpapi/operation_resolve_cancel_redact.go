@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/json/jsontext"
+	"fmt"
 	"strings"
 
 	"github.com/onced/onced/fsm"
@@ -44,7 +45,8 @@ type resolveBody struct {
 	Actor       *string        `json:"actor"`
 	Sure        bool           `json:"sure"` // not_applied is certain, although the lease has not ended
 	AllAttempts bool           `json:"allAttempts"`
-	Unbound     bool           `json:"unbound"` // with not_applied: the next claim may be for another request
+	Unbound     bool           `json:"unbound"`    // with not_applied: the next claim may be for another request
+	Replayable  bool           `json:"replayable"` // refuse a response that would be left out or redacted
 }
 
 type resolveBatchItem struct {
@@ -87,7 +89,7 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 		if b.ErrorCode != nil {
 			return invalidRequestError("errorCode is not allowed with verdict committed")
 		}
-		return it.redactEncryptAndSetResponse(c, kindCommitted, b.Response)
+		return it.setVerdictResponse(c, kindCommitted, &b.resolveBody)
 
 	case "failed":
 		it.cmd.Verdict = fsmpb.Verdict_VERDICT_FAILED
@@ -97,7 +99,7 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 			}
 			it.cmd.ErrorCode = *b.ErrorCode
 		}
-		return it.redactEncryptAndSetResponse(c, kindFailed, b.Response)
+		return it.setVerdictResponse(c, kindFailed, &b.resolveBody)
 
 	case "not_applied":
 		it.cmd.Verdict = fsmpb.Verdict_VERDICT_NOT_APPLIED
@@ -107,6 +109,23 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 		return nil
 	}
 	return invalidRequestError("verdict must be committed, failed or not_applied")
+}
+
+// setVerdictResponse puts the response of a verdict into the command. A program must record its outcome even
+// without the response, but a person can write another one, and asks for a refusal with replayable.
+func (o *keyOperation) setVerdictResponse(c *call, kind string, b *resolveBody) *idem.Error {
+	if err := o.redactEncryptAndSetResponse(c, kind, b.Response); err != nil || !b.Replayable {
+		return err
+	}
+	if o.cmd.ResponseOmitted {
+		return invalidRequestError(fmt.Sprintf(
+			"response is larger than the %d bytes that the namespace keeps: shorten it, or give none", c.policy.MaxResponseBytes))
+	}
+	if len(o.cmd.Redacted) > 0 {
+		return invalidRequestError(fmt.Sprintf("response has what looks like a secret at %.200q, which the namespace redacts, "+
+			"so a gateway, middleware or client library would not replay it: leave that value out", o.cmd.Redacted))
+	}
+	return nil
 }
 
 type redactBody struct {

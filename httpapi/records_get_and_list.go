@@ -186,6 +186,7 @@ type callerRecordView struct {
 	takeover    bool
 	ttlEnded    bool // the ttl has ended: the response is not shown
 	showSecrets bool // show the attemptId and the token
+	showSentKey bool // even without showSecrets
 
 	keptForever   bool
 	retainedUntil fsm.Time
@@ -302,6 +303,8 @@ func (v *callerRecordView) writeJSON(e *jsonEncoder) {
 	if v.showSecrets {
 		e.stringFieldIfSet(`"holder":`, r.Holder)
 		e.stringFieldIfSet(`"probe":`, r.Probe)
+	}
+	if v.showSecrets || v.showSentKey {
 		e.stringFieldIfSet(`"sentKey":`, r.SentKey)
 	}
 

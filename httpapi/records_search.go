@@ -35,6 +35,7 @@ func (c *call) parseSearchQuery() (*searchQuery, *idem.Error) {
 	if q.Text, err = normalizeSearchText(c.query["text"]); err != nil {
 		return nil, err
 	}
+	q.SentKeyText = strings.TrimSpace(c.query["text"])
 	if q.Limit, err = c.parseLimitParam(defaultPageLimit, maxPageLimit); err != nil {
 		return nil, err
 	}
@@ -83,7 +84,7 @@ func normalizeSearchText(typed string) (string, *idem.Error) {
 	return string(text), nil
 }
 
-// serveRecordSearch responds with one page of a scan for a text, without secrets. Only a page
+// serveRecordSearch responds with one page of a scan for a text, without fencing tokens. Only a page
 // without a nextCursor ends the search: the others may be empty.
 func (c *call) serveRecordSearch() *reply {
 	o, err := c.parseReadConsistency()
@@ -115,10 +116,19 @@ func (c *call) serveRecordSearch() *reply {
 	}
 
 	index, at, err = c.runListingOnStateView(fsm.ReadOptions{MinIndex: index}, func(v *fsm.View, now fsm.Moment) {
+		mayReadSentKey := func(r *fsm.Record) bool {
+			status, _ := recordStatusAt(r, now)
+			return c.maySeeSecretsForStatus(status)
+		}
+		if c.maySeeSecretsForStatus(statusUncertain) {
+			q.MayReadSentKey = mayReadSentKey
+		}
 		page.next = c.scanSearchPage(v, q, now)
 		page.scanned = q.Scanned
 		for _, r := range q.Found {
-			page.records = append(page.records, newRecordViewWithPolicy(v, r, now, false))
+			view := newRecordViewWithPolicy(v, r, now, false)
+			view.showSentKey = mayReadSentKey(r)
+			page.records = append(page.records, view)
 		}
 	})
 	if err != nil {

@@ -6,7 +6,10 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 )
 
@@ -41,7 +44,7 @@ func TestSearchMatchesPartsOfKeyOperationAndRequestID(t *testing.T) {
 	const id = "0af76519-16cd-43dd-8448-eb211c80319c"
 	for _, r := range []struct{ namespace, body, id string }{
 		{"default", `{"key":"order-7001"}`, "request-a"},
-		{"default", `{"key":"order-7002","holder":"host-7001","sentKey":"sent-7001"}`, id},
+		{"default", `{"key":"order-7002","holder":"host-7001","sentKey":"sent-8001"}`, id},
 		{"shop", `{"key":"caller:aa","operation":"POST /orders/7001/pay?a=1&b=.*"}`, "request-b"},
 		{"shop", `{"key":"caller:bb","operation":"POST /users/m%C3%BCller"}`, "Request-7001"},
 	} {
@@ -65,7 +68,7 @@ func TestSearchMatchesPartsOfKeyOperationAndRequestID(t *testing.T) {
 		"text=aaPOST":                "",
 		"text=aa%0APOST":             "",
 		"text=host-7001":             "",
-		"text=sent-7001":             "",
+		"text=sent-8001":             "default/order-7002",
 	} {
 		if found, _, _, _ := ts.searchAllPages(query); found != want {
 			t.Errorf("%s finds %q, want %q", query, found, want)
@@ -141,5 +144,33 @@ func TestSearchLeavesOutLargeResponses(t *testing.T) {
 	if resp := ts.request("GET", "/v1/search?text=order", ""); !strings.Contains(resp.raw, "ch_81") ||
 		strings.Count(resp.raw, `"responseLeftOut":true`) != 1 {
 		t.Errorf("search = %s, want the small response shown and the large one left out", resp.raw)
+	}
+}
+
+func TestSearchMatchesSentKeysOnlyForThoseWhoMaySeeThem(t *testing.T) {
+	t.Parallel()
+	ts, root := startServerWithAuth(t)
+	if _, err := ts.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0); err != nil {
+		t.Fatal(err)
+	}
+	tokens := map[string]string{
+		"a/digest-0001 a/digest-0002": root,
+		"a/digest-0001":               ts.createAPIToken(root, "ann", "operator", "a"),
+		"":                            ts.createAPIToken(root, "shop", "write", "a"),
+	}
+	for key, lease := range map[string]string{"digest-0001": "1s", "digest-0002": "1h"} {
+		ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"`+key+`","sentKey":"Zoë’s basket","lease":"`+lease+`"}`,
+			bearerHeader(root)...).wantStatus(201)
+	}
+	ts.node.advanceClock(time.Minute)
+
+	for want, token := range tokens {
+		if got, _, _, _ := ts.searchAllPages("text="+url.QueryEscape("ë’s BASK"), bearerHeader(token)...); got != want {
+			t.Errorf("the search for a part of the sent key finds %q, want %q", got, want)
+		}
+		page := ts.request("GET", "/v1/search?text=digest", "", bearerHeader(token)...).raw
+		if strings.Count(page, "basket") != len(strings.Fields(want)) || strings.Contains(page, `"token"`) {
+			t.Errorf("the search shows %s, want no fencing token, and the sent keys of only %q", page, want)
+		}
 	}
 }

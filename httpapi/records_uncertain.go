@@ -34,6 +34,18 @@ func (c *call) parseUncertainQuery() (q uncertainQuery, err *idem.Error) {
 
 	q.namespace, q.operation, q.holder = c.query["namespace"], c.query["operation"], c.query["holder"]
 	q.filter = triage.Filter{Pattern: c.query["pattern"], Search: c.query["search"]}
+	if without, given := c.query["without"]; given {
+		for name := range strings.SplitSeq(without, ",") {
+			switch name {
+			case "operation":
+				q.filter.WithoutOperation = true
+			case "holder":
+				q.filter.WithoutHolder = true
+			default:
+				return q, invalidRequestError("without must be operation, holder, or both with a comma")
+			}
+		}
+	}
 	if _, given := c.query["namespace"]; given {
 		if err := idem.CheckNamespace(q.namespace); err != nil {
 			return q, err

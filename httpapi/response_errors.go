@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/errcode"
 )
@@ -32,6 +33,8 @@ type problemResponse struct {
 	record        recordInProblemResponse
 	retryAfterMs  int64
 	correlationID string
+
+	verdictRecordedAt fsm.Time
 }
 
 // recordInProblemResponse is the part of the record that a refusal shows, if rec is not nil. The
@@ -61,6 +64,7 @@ func (p *problemResponse) writeJSON(e *jsonEncoder) {
 	e.stringFieldIfSet(`"operation":`, p.operation)
 	e.stringFieldIfSet(`"attemptId":`, p.attemptID)
 	e.stringFieldIfSet(`"verdict":`, p.verdict)
+	e.timeFieldIfSet(`"verdictRecordedAt":`, p.verdictRecordedAt)
 
 	if p.record.rec != nil {
 		e.beginField(`"record":`)
@@ -198,6 +202,10 @@ func (c *call) stateMachineRefusalReply(it *keyOperation, d *fsm.Decision, res *
 				holder:  c.credential.Role >= fsm.RoleOperator,
 			}
 		}
+	}
+
+	if it.cmd.GetOp() == fsmpb.Op_OP_RESOLVE {
+		c.explainRepeatedVerdict(p, it.cmd, d, res)
 	}
 
 	rep := newProblemReply(p, res.Code, min(res.RetryAfter, maxRetryAfter))

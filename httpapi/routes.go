@@ -91,7 +91,7 @@ func (s *Server) buildRoutes() []*route {
 			serve: (*call).serveAudit,
 		}}},
 		{"/v1/uncertain", []routeMethod{get("uncertain", (*call).serveUncertainList,
-			"namespace", "operation", "pattern", "holder", "search", "olderThan",
+			"namespace", "operation", "pattern", "holder", "without", "search", "olderThan",
 			"limit", "cursor", "consistency", "minIndex")}},
 		{"/v1/find", []routeMethod{get("find", (*call).serveFindKeyAcrossNamespaces, "key", "sent", "caller", "consistency", "minIndex")}},
 		{"/v1/search", []routeMethod{get("search", (*call).serveRecordSearch,

@@ -21,6 +21,7 @@ type NamespaceStats struct {
 	Bytes     int64 `json:"bytes"`
 
 	Redrivable    int64 `json:"redrivable,omitzero"`    // of Uncertain, those that a retry may still settle
+	Takeover      int64 `json:"takeover,omitzero"`      // of Uncertain, those that the next caller takes over
 	ExpiredFailed int64 `json:"expiredFailed,omitzero"` // of Expired, those that failed
 	Kept          int64 `json:"kept,omitzero"`          // of Expired and Cancelled, those that are kept for ever
 }
@@ -69,7 +70,7 @@ func (c *call) serveRecordStats() *reply {
 		body.Namespaces[name] = NamespaceStats{
 			Pending: s.Pending, Uncertain: s.Uncertain, Committed: s.Committed, Failed: s.Failed,
 			Released: s.Released, Cancelled: s.Cancelled, Expired: s.Expired, Bytes: s.Bytes, Redrivable: s.Redrivable,
-			ExpiredFailed: s.ExpiredFailed, Kept: s.Kept,
+			ExpiredFailed: s.ExpiredFailed, Kept: s.Kept, Takeover: s.Takeover,
 		}
 	}
 

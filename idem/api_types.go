@@ -191,6 +191,9 @@ type Problem struct {
 	Record        *Record `json:"record,omitempty"`    // only its status, attempt, version and times
 	RetryAfterMs  int64   `json:"retryAfterMs,omitzero"`
 	CorrelationID string  `json:"correlationId"`
+
+	// VerdictRecordedAt is set if a refused resolve repeats a verdict that its actor has already recorded.
+	VerdictRecordedAt string `json:"verdictRecordedAt,omitempty"`
 }
 
 // Policy is the policy of a namespace. In a PUT, absent members keep their values.
