@@ -32,6 +32,15 @@ const (
 // execSettleTimeout is how long exec tries to record the outcome of a command.
 const execSettleTimeout = 2 * time.Minute
 
+// execHolderSuffix ends the holder of a key of exec. By it, resolve and the console know which response
+// the key needs, whatever its --operation is.
+const execHolderSuffix = " (onced exec)"
+
+func execHolderName() string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%.200s pid %d%s", cmp.Or(host, "unknown-host"), os.Getpid(), execHolderSuffix)
+}
+
 type execOptions struct {
 	key, namespace, operation string
 	endpoints, tokenFile      string
@@ -142,7 +151,7 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	log, report := a.newDeferredClientWarningLogger()
 	defer report()
 	c, err := client.New(append(options, client.WithEndpoints(cmdline.List(list)...), client.WithNamespace(o.namespace),
-		client.WithLogger(log),
+		client.WithLogger(log), client.WithHolder(execHolderName()),
 		a.apiTokenClientOption(o.tokenFile), client.WithBudget(o.timeout), client.WithSettleTimeout(execSettleTimeout))...)
 	if err != nil {
 		return usageErrorf("%v", err)

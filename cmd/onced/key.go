@@ -394,7 +394,8 @@ func (a *app) keyLsCommand() *cobra.Command {
 shows that of one key. For the keys that need an operator, use onced uncertain.
 
 --search lists the records that have a text anywhere in their key, operation or request
-id, in upper or lower case. Without -n it looks in all namespaces that the API token may
+id, in upper or lower case. For an operator, it also looks in uncertain keys as they were
+sent. Without -n it looks in all namespaces that the API token may
 read. It reads every record, and leaves most of the node's time to other calls. It
 reports its progress on stderr. After Ctrl-C, an error or the limit, --cursor goes on
 from where it stopped. With -o json, the search is complete if there is no nextCursor.`,

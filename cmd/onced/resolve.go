@@ -47,6 +47,10 @@ statement, the exchange's order list). Then give a verdict:
 After failed without --response, a gateway or middleware also responds 409
 idempotency_duplicate. A client library reports the error Failed (in Go, FailedError).
 
+A response that retries could not get is refused: one that is larger than the namespace
+keeps or has a secret in it, null for a gateway or middleware, and for a key of onced
+exec anything but an object such as {"exitCode":0,"stdout":"text"}.
+
 DANGER: a wrong not_applied causes a double run. Give it only if the request has had no
 effect, and can no longer take effect anywhere: nothing is still working on it, and it
 is not waiting in a queue or a proxy. onced cannot check that for you. If you are
@@ -65,7 +69,8 @@ until then (exit code 6), unless you add --sure.
 
 --token is the fencing token of the attempt that you checked; onced key get KEY shows
 it. If another attempt has the key by now, the error is idempotency_stale_token and
-nothing changes. With --expected-version, nothing changes either if the same holder
+nothing changes. The error says so if you have recorded this verdict before, and a
+retry has run since. With --expected-version, nothing changes either if the same holder
 has come back since you looked. Every resolve is written to the audit trail.
 
 If the key has an effect id, look for that id at the receiver. not_applied then
@@ -88,8 +93,7 @@ the columns verdict and response, and give the file to --from. Only the column r
 names a key. An optional column errorCode is read too, and all others are ignored.
 A row without a verdict changes nothing. The whole file is checked before the first
 change. A key that has changed since the export is skipped and listed (exit code 5).
-It is safe to run the command again. A response that would not be replayed as written
-is named, in the dry run too, which also shows one response as a sample.
+It is safe to run the command again. The dry run shows one response as a sample.
 onced reconcile writes such a file from a ledger.`,
 		Example: `  onced key get order-0001                 # status uncertain, its token
   onced resolve order-0001 --token 1700000000000001 --verdict committed \
@@ -196,13 +200,16 @@ onced reconcile writes such a file from a ledger.`,
 				return all.run(cmd.Context(), a, &client, body)
 			}
 
+			subject := errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}
+			if err := a.refuseUnreplayableResponseForKey(cmd.Context(), &client, subject, &body); err != nil {
+				return err
+			}
 			a.warnOfCommitWithoutResponse(&body)
 			body.Key, body.Token = &args[0], &token
 			if version != 0 {
 				body.ExpectedVersion = &version
 			}
-			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client, subject, body, 0)
 		},
 	}
 

@@ -56,6 +56,10 @@ func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient,
 		return err
 	}
 
+	if err := a.refuseUnreplayableResponse(ctx, client, subject, &verdict, records); err != nil {
+		return err
+	}
+
 	keys := make([]keyWithVerdict, len(records))
 	for i, r := range records {
 		ref := triage.Ref{Namespace: r.Namespace, Key: r.Key, Token: r.Token, Version: r.Version}

@@ -241,6 +241,12 @@ func (b *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyWith
 			undecided = problem
 			continue
 		}
+		// An earlier run has recorded the verdict, and a retry has used the key since. If that retry has left the
+		// key uncertain again, the key is listed, because it needs a new verdict.
+		if p := &problem.Problem; p.VerdictRecordedAt != "" && (p.Record == nil || p.Record.Status != "uncertain") {
+			b.Before++
+			continue
+		}
 		b.Refused = append(b.Refused, keyWithResolveRefusal{
 			idem.ToldError{Key: key.Key, Code: problem.Problem.Code, Detail: problem.Problem.Detail}, key.line,
 		})

@@ -180,8 +180,8 @@ func compactJSON(value jsontext.Value) string {
 }
 
 // checkVerdictsAgainstCluster finds the keys that are still uncertain as they were exported, and reports each
-// row that the cluster would refuse for lack of --all-attempts. It also collects each response that
-// callers would not get as it is written.
+// row that the cluster would refuse for lack of --all-attempts, or whose response cannot be replayed. It
+// also collects each response that callers would not get as it is meant.
 func (f *verdictFileResolver) checkVerdictsAgainstCluster(ctx context.Context) error {
 	slices.SortStableFunc(f.keys, func(a, b keyWithVerdict) int { return cmp.Compare(a.Namespace, b.Namespace) })
 
@@ -206,6 +206,7 @@ func (f *verdictFileResolver) checkVerdictsAgainstCluster(ctx context.Context) e
 			if ns.HeldSince != "" && key.verdict.Verdict != "committed" {
 				f.rejectRowOnError(key.line, errHeldVerdict)
 			}
+			f.rejectRowOnError(key.line, checkResponseIsReplayable(key.verdict, r, ns))
 			for _, why := range alteredOnReplayWarnings(key.verdict.Response, ns) {
 				f.changedResponses = append(f.changedResponses, responseAlteredOnReplay{key.line, key.Namespace, key.Key, why})
 			}

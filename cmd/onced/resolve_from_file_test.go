@@ -252,41 +252,60 @@ func clusterWithUncertainRouteKeys(t *testing.T) *oncedtest.Cluster {
 	return cluster
 }
 
-func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
+func TestResolveRefusesResponsesThatCannotBeReplayed(t *testing.T) {
 	t.Parallel()
-	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 6))
+	cluster := clusterWithUncertainKeys(t, 2)
+	postToCluster(t, cluster, "reserve", `{"key":"order-0003","lease":"1s","operation":"POST /pay"}`)
+	postToCluster(t, cluster, "reserve", `{"key":"order-0004","lease":"1s","operation":"backup","holder":"`+execHolderName()+`"}`)
+	cluster.Advance(time.Minute)
+	cli := newOperatorCLI(t, cluster)
 	cli.assertResultMatches(cli.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)
-	long := strings.Repeat("x ", 16)
-	responses := []string{
-		`{"id":"` + long + `"}`, // one byte too many
-		`{ "id": "` + long[1:] + `" }`,
-		`" {\"id\":1}"`,
-		`{"password":"` + long + `"}`, // it fits once it is redacted
-		`"{not JSON"`,
-		`{"id":"` + long + long + `"}`,
-	}
-	var rows []string
-	for i, ref := range cli.exportUncertainRefs() {
-		rows = append(rows, ref+`,committed,"`+strings.ReplaceAll(responses[i], `"`, `""`)+`"`)
+	refs, long := cli.exportUncertainRefs(), strings.Repeat("x ", 16)
+	row := func(i int, response string) string {
+		return refs[i] + `,committed,"` + strings.ReplaceAll(response, `"`, `""`) + `"`
 	}
 
-	const warnings = `^warning: line 2: order-0001: .*larger than the 40 bytes.*\n` +
-		`warning: line 4: order-0003: .*string with JSON in it.*\n` +
-		`warning: line 5: order-0004: .*REDACTED.*/password.*\n` +
-		`warning: line 7: order-0006: .*larger.*\n$`
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
-		exitOK, `"changedResponses":\[\{"line":2,"namespace":"default","key":"order-0001"`)
-	for _, flags := range [][]string{{"--dry-run"}, nil} {
-		got := cli.resolveFromFile(rows, "", flags...)
-		cli.assertResultMatches(got, exitOK, "cannot be replaced later: 4\n")
-		cli.assertResultMatches(commandResult{command: got.command, stderr: got.stderr}, exitOK, warnings)
-	}
-
-	for i, want := range []string{"", compactJSON([]byte(responses[1])), responses[2], `{"password":"[REDACTED]"}`, responses[4], ""} {
-		if r := cli.getRecordWithGoClient(fmt.Sprintf("order-%04d", i+1)); string(r.Response) != want {
-			t.Errorf("%s replays %s, want %s", r.Key, r.Response, want)
+	for _, v := range []struct {
+		i             int
+		response, why string
+	}{
+		{0, `{"id":"` + long + `"}`, "has 41 bytes.*keeps only 40"},
+		{1, `{"password":"x"}`, "looks like a secret.*/password"},
+		{2, `null`, "cannot replay the response null"},
+		{3, `"done"`, "would exit with 125"},
+		{3, `{"stdoutBase64":"?"}`, "would exit with 125"},
+	} {
+		key := fmt.Sprintf("order-%04d", v.i+1)
+		verdict := []string{"--verdict", "committed", "--response", v.response, "--reason", "seen", "--actor", "alice"}
+		cli.assertResultMatches(cli.run("", append([]string{"resolve", key, "--token", fetchFencingTokenOfKey(t, cluster, key)}, verdict...)...), exitUsage, v.why)
+		cli.assertResultMatches(cli.run("", append([]string{"resolve", "--all-of", "default"}, verdict...)...), exitUsage, v.why)
+		if v.response != "null" { // in a file, that is no response
+			cli.assertResultMatches(cli.resolveFromFile([]string{row(v.i, v.response)}, ""), exitUsage, "line 2: .*"+v.why)
 		}
+	}
+	cli.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain")
+
+	rows := []string{row(0, `{ "id": "`+long[1:]+`" }`), row(1, `" {\"id\":1}"`), row(2, `"{not JSON"`), row(3, `{"exitCode":3}`)}
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
+		exitOK, `"changedResponses":\[\{"line":3,"namespace":"default","key":"order-0002"`)
+	cli.assertResultMatches(cli.resolveFromFile(rows, ""), exitOK, "cannot be replaced later: 1\n", "line 3: order-0002: .*string with JSON in it")
+	if got, want := string(cli.getRecordWithGoClient("order-0001").Response), `{"id":"`+long[1:]+`"}`; got != want {
+		t.Errorf("the response at the limit is replayed as %s, want %s", got, want)
 	}
 	cli.assertResultMatches(cli.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
 		"import", "-n", "default", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
+}
+
+func TestResolveSaysThatARepeatedVerdictWasRecorded(t *testing.T) {
+	t.Parallel()
+	cluster := clusterWithUncertainKeys(t, 1)
+	cli := newOperatorCLI(t, cluster)
+	rows, token := []string{cli.exportUncertainRefs()[0] + ",not_applied,"}, fetchFencingTokenOfKey(t, cluster, "order-0001")
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--yes-all", "1"), exitOK)
+	postToCluster(t, cluster, "reserve", `{"key":"order-0001"}`)
+
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--yes-all", "1"), exitOK, `had this verdict already +1`)
+	cli.assertResultMatches(cli.run("", "resolve", "order-0001", "--token", token, "--verdict", "not_applied", "--reason", "seen", "--actor", "alice"),
+		exitConflict, "not_applied was already recorded.*a retry has since claimed the key")
+	cli.assertKeyStatuses("pending")
 }

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/onced/onced/cmd/onced/internal/execchild"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
+)
+
+// httpOperation matches the operation that a gateway or middleware gives to a request.
+var httpOperation = regexp.MustCompile(`^[A-Z]+ /`)
+
+// checkResponseIsReplayable refuses the response of a verdict if the retries of r would get an error in its
+// place. A response cannot be replaced later. The console has the same rules, in replayable.js.
+func checkResponseIsReplayable(verdict *idem.SettleRequest, r *idem.Record, ns *idem.Namespace) error {
+	response := verdict.Response
+	if response == nil {
+		return nil
+	}
+	if redacts := ns.Policy.Redact; redacts != nil && *redacts {
+		if _, pointers, err := idem.Redact(response); err == nil && len(pointers) > 0 {
+			return fmt.Errorf("the response has what looks like a secret at %.200q, which the namespace %s redacts, "+
+				"so a gateway, middleware or client library would not replay it: leave that value out", pointers, ns.Name)
+		}
+	}
+	if limit, size := ns.Policy.MaxResponseBytes, int64(len(compactJSON(response))); limit != nil && size > *limit {
+		return fmt.Errorf("the response has %s bytes, and the namespace %s keeps only %s (maxResponseBytes): "+
+			"shorten it, or give none", formatThousands(size), ns.Name, formatThousands(*limit))
+	}
+	if response.Kind() == 'n' && (r.SentKey != "" || httpOperation.MatchString(r.Operation)) {
+		return errors.New("a gateway or middleware cannot replay the response null: give a body, or no response")
+	}
+	isExec := r.Operation == "exec" || strings.HasSuffix(r.Holder, execHolderSuffix)
+	if isExec && verdict.Verdict == "committed" && !isExecResult(response) {
+		return errors.New(`onced exec cannot replay this response, and would exit with 125: ` +
+			`write it as {"exitCode":0,"stdout":"text"}, or give none`)
+	}
+	return nil
+}
+
+func isExecResult(response jsontext.Value) bool {
+	var result execchild.Result
+	if json.Unmarshal(response, &result) != nil || result.ExitCode < 0 || result.ExitCode > 255 {
+		return false
+	}
+	_, _, err := result.Output()
+	return err == nil
+}
+
+// refuseUnreplayableResponse checks the response of one verdict for uncertain records of one namespace.
+func (a *app) refuseUnreplayableResponse(
+	ctx context.Context, client *apiClient, subject errorHintSubject, verdict *idem.SettleRequest, records []idem.Record,
+) error {
+	if verdict.Response == nil {
+		return nil
+	}
+	lookup := keyLookup{app: a, client: client, reader: readerWithConsistencyFlag{consistency: "strong"}}
+	ns, err := lookup.fetchNamespace(ctx, subject.namespace)
+	if err != nil {
+		return a.explainCallError(err, subject, client.out)
+	}
+	for i := range records {
+		if err := checkResponseIsReplayable(verdict, &records[i], ns); err != nil {
+			return usageErrorf("nothing has changed: %s: %v", records[i].Key, err)
+		}
+	}
+	if rule := ns.Policy.OnDuplicate; rule != nil && *rule == "reject" {
+		fmt.Fprintf(a.stderr, "warning: the namespace %s rejects duplicates, so retries get idempotency_duplicate, and not this response\n", ns.Name)
+	}
+	return nil
+}
+
+// refuseUnreplayableResponseForKey is refuseUnreplayableResponse for the key of subject. If that key is not
+// uncertain, the resolve itself says what has become of it.
+func (a *app) refuseUnreplayableResponseForKey(
+	ctx context.Context, client *apiClient, subject errorHintSubject, verdict *idem.SettleRequest,
+) error {
+	if verdict.Response == nil {
+		return nil
+	}
+	r, err := client.do(ctx, a, "GET", namespaceAPIPath(subject.namespace, "records", subject.key), nil, 0)
+	if refusal, ok := errors.AsType[*apicall.Refusal](err); ok && refusal.Problem.Code == idem.CodeNotFound {
+		return nil
+	}
+	if err != nil {
+		return a.explainCallError(err, subject, client.out)
+	}
+	var record idem.Record
+	if err := unmarshalResponse(r, &record); err != nil || record.Status != "uncertain" && record.Status != "released" {
+		return err
+	}
+	return a.refuseUnreplayableResponse(ctx, client, subject, verdict, []idem.Record{record})
+}
