@@ -54,6 +54,9 @@ const address = (path, query = {}) => {
 
 let leads = true; // there was a leader at this node's last answer
 
+// proxy says what onced console adds to each call: 'token' or 'nothing'. It is null at a node's own address.
+export let proxy = null;
+
 // outsider says what a proxy or onced console has answered instead of a node.
 function outsider(answer, text) {
   if (answer.status > 500) return 'No node responds.';
@@ -73,6 +76,7 @@ async function ask(url, { method = 'GET', headers, body, seconds = 8 } = {}) {
     throw new Refusal(0, { detail: `${location.host} does not respond.` });
   }
   if (!answer.headers.has('Onced-Node')) throw new Refusal(0, { detail: outsider(answer, text) });
+  proxy = answer.headers.get('Onced-Console');
   keepTime(answer.headers.get('Onced-Time'));
   leads = answer.headers.has('Onced-Leader');
   tell('answer', { node: answer.headers.get('Onced-Node'), leader: answer.headers.get('Onced-Leader') });

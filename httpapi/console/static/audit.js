@@ -9,11 +9,27 @@ import { keyLink, to } from './words.js';
 const same = ['action', 'namespace', 'actor', 'credential', 'reason', 'detail'];
 const alike = (a, b) => a?.key && b.key && same.every((member) => a[member] === b[member]);
 
+// fold holds the keys of a line beyond the first. Their links are drawn only while it is open.
+function fold(namespace) {
+  const keys = [];
+  const summary = h('summary');
+  const list = h('ul.plain');
+  const draw = () => el.open && list.append(...keys.slice(list.children.length).map((key) => h('li', keyLink(namespace, key))));
+  const el = h('details', { hidden: true, ontoggle: draw }, summary, list);
+  el.add = (key) => {
+    keys.push(key);
+    el.hidden = false;
+    summary.textContent = `and ${count(keys.length)} more`;
+    draw();
+  };
+  return el;
+}
+
 const row = (e, others) => h('tr',
   h('td', age(e.time)),
-  h('td', e.actor || '–', e.credential && e.credential !== e.actor && h('span.dim', ` (${e.credential})`)),
+  h('td.name', e.actor || '–', e.credential && e.credential !== e.actor && h('span.dim', ` (${e.credential})`)),
   h('td', e.action),
-  h('td', e.key ? [keyLink(e.namespace, e.key), others, h('span.dim', ` in ${e.namespace}`)] : e.namespace || '–'),
+  h('td.name', e.key ? [keyLink(e.namespace, e.key), h('span.dim', ` in ${e.namespace}`), others] : e.namespace || '–'),
   h('td.says', e.detail && h('span.dim', e.detail, e.reason && ': '), e.reason || (!e.detail && '–')));
 
 export default async function audit(parts, query) {
@@ -21,14 +37,12 @@ export default async function audit(parts, query) {
   const rows = h('tbody');
   let last;
   let others;
-  let alikes = 0;
   const add = (entries) => {
     for (const e of entries) {
       if (alike(last, e)) {
-        alikes += 1;
-        others.textContent = ` and ${count(alikes)} more`;
+        others.add(e.key);
       } else {
-        [last, others, alikes] = [e, h('span'), 0];
+        [last, others] = [e, fold(e.namespace)];
         rows.append(row(e, others));
       }
     }

@@ -37,9 +37,9 @@ function row(r, leased) {
   ].join(',');
 }
 
-// exported reads all keys that the filter selects. It fails without a leader, and never
-// uses one node's state.
-export async function exported(filter) {
+// exported reads the keys that the filter selects, or only those of them whose ids are in the set chosen, if
+// that has any. It fails without a leader, and never uses one node's state.
+async function exported(filter, chosen) {
   const before = now() - 2000; // now() may be so far from the cluster's time
   const leased = (r) => r.leaseRuns || Boolean(r.doubtedAt) && Date.parse(r.leaseExpiresAt) >= before;
   const byKey = new Map();
@@ -49,10 +49,11 @@ export async function exported(filter) {
     for (const r of page.records) byKey.set(`${r.namespace}/${r.key}`, r);
     cursor = page.nextCursor;
   } while (cursor);
-  const records = [...byKey.values()];
+  const records = [...byKey].filter(([id]) => !chosen.size || chosen.has(id)).map(([, r]) => r);
   return {
     text: `${[header, ...records.map((r) => row(r, leased(r)))].join('\n')}\n`,
     rows: records.length,
+    gone: chosen.size && chosen.size - records.length,
     leased: records.filter(leased).length,
     effects: records.filter((r) => r.effectId).length,
   };
@@ -64,8 +65,9 @@ function save(text) {
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
-const advice = ({ rows, leased, effects }) => h('section.card', { role: 'status' },
+const advice = ({ rows, gone, leased, effects }) => h('section.card', { role: 'status' },
   h('h2', `${plural(rows, 'key')} exported to open.csv`),
+  gone > 0 && h('p', `${plural(gone, 'selected key is', 'selected keys are')} no longer uncertain, and not in the file.`),
   leased > 0 && h('p.box.warn', `The lease of ${plural(leased, 'key')} has not ended, so the work may still take effect, and not_applied is refused.`,
     ' Wait until the time in leaseRunsUntil and export again. Only then check what ran, or you could miss a late effect.'),
   effects > 0 && h('p', `${plural(effects, 'key has', 'keys have')} an effectId. Search the receiving system for that id: a search for the key can miss work that ran.`),
@@ -73,18 +75,19 @@ const advice = ({ rows, leased, effects }) => h('section.card', { role: 'status'
     ' A leading apostrophe only stops a spreadsheet from converting a cell, and is not part of the value.'),
   command('onced resolve --from open.csv --reason \'HOW YOU KNOW\' --actor "$USER" --dry-run'));
 
-// exportButton saves the keys as a file, and says in place what comes next.
-export const exportButton = (filter, place) => h('button.export', {
+// exportButton saves the keys as a file, and says in place what comes next. chosen returns the selected ids.
+export const exportButton = (filter, chosen, place) => h('button.export', {
   type: 'button',
   async onclick({ target }) {
     target.disabled = true;
     try {
-      const result = await exported(filter);
+      const result = await exported(filter, chosen());
       save(result.text);
       put(place, advice(result));
     } catch (e) {
       put(place, problem(e));
     }
+    place.scrollIntoView({ block: 'nearest' });
     target.disabled = false;
   },
 }, 'Export as CSV');

@@ -21,8 +21,9 @@ function coming(r, policy) {
   return later.filter(([t]) => !t || Date.parse(t) > now());
 }
 
-// outlook says who will settle an uncertain key that has a window for retries.
+// outlook says who will settle an uncertain key that a retry can take over, or that has a window for retries.
 function outlook(r) {
+  if (r.takeover) return h('p.box', h('b', 'Needs no operator.'), ' The next caller takes this key over, and runs the work.');
   if (r.status !== 'uncertain' || !r.redriveUntil) return '';
   if (!r.redrivable) return h('p.box.warn', h('b', 'Needs an operator.'), ' Retries no longer run the work for this key.');
   return h('p.box', h('b', 'Until ', clock(r.redriveUntil), ', a retry can settle this key.'), ' It needs an operator only if it is still uncertain then.');
@@ -73,7 +74,7 @@ const probe = (address) => (/^https?:/.test(address)
   ? h('a', { href: address, target: '_blank', rel: 'noreferrer' }, address) : address);
 
 const about = (r) => h('section.card.ids', h('h2', 'Details'), facts([
-  ['Key as sent', r.sentKey], ['Request id', r.correlationId], ['Reason for doubt', r.doubtReason],
+  ['Key as sent', r.sentKey], ['Stored as', r.sentKey && r.key], ['Request id', r.correlationId], ['Reason for doubt', r.doubtReason],
   ['Holder', r.holder], ['Probe URL', r.probe && probe(r.probe)], ['Error code', r.errorCode], ['Attempt', count(r.attempt)],
   ['Effect id', r.effectId], ['Redrives', r.redrives && count(r.redrives)],
   ['Attempt id', r.attemptId], ['Fencing token', r.token], ['Replays', r.replays && plural(r.replays, 'time')],
@@ -111,7 +112,7 @@ export default async function key([namespace, name]) {
   const form = r.status === 'uncertain' ? settleOne(r, ns.policy) : unbindForm(r);
   const [says, look] = watched(r);
   return {
-    title: name,
+    title: r.sentKey || name,
     mono: true,
     mark: tag(r.status),
     note: [h('a', { href: to('keys', [namespace]) }, namespace), r.operation && ` · ${r.operation}`],

@@ -4,7 +4,7 @@ import { local, read, record, space } from './api.js';
 import { age, at, count, h, refresh, table } from './dom.js';
 import { choice, entry, more } from './parts.js';
 import { forPerson, namespaces } from './watch.js';
-import { statuses, tag, to } from './words.js';
+import { rowLink, statuses, tag, to } from './words.js';
 
 export default async function keys([namespace], query) {
   return namespace ? list(namespace, query) : spaces();
@@ -42,9 +42,9 @@ function rules({ policy: p, heldSince, holdReason }) {
 }
 
 const row = (r) => h('tr',
-  h('td', h('a.row.mono', { href: to('key', [r.namespace, r.key]) }, r.key)),
+  h('td', rowLink(r)),
   h('td', tag(r.status)),
-  h('td.wide', r.operation || '–'),
+  h('td.wide.name', r.operation || '–'),
   h('td', age(r.createdAt)),
   h('td.num.wide', r.replays ? count(r.replays) : '–'));
 

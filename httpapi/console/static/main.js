@@ -4,7 +4,7 @@ import { forget, introduce, may, me, news, signedIn } from './api.js';
 import { $, age, count, h, put, refresh } from './dom.js';
 import { listen, theme } from './keyboard.js';
 import { problem } from './parts.js';
-import { health, picture, rest, uncertain, watch } from './watch.js';
+import { health, picture, rest, uncertain, watch, writable } from './watch.js';
 import { welcome } from './welcome.js';
 import audit from './audit.js';
 import find from './find.js';
@@ -24,6 +24,7 @@ const offered = () => bar.filter(([page]) => page !== 'audit' || may('admin'));
 
 let shown = null; // the page that is open
 let alone = false; // no majority has confirmed what it shows
+let reloadAt = 0; // when to load the page again, because it failed or is unconfirmed; 0: never
 let turn = 0; // counts pages, so that a late answer for an old one is not drawn
 
 const mark = (name, on) => document.body.classList.toggle(name, Boolean(on));
@@ -64,15 +65,20 @@ function frame() {
   const sign = now.tone === 'bad' ? '✕ ' : left > 0 && `(${count(left)}) `;
   document.title = `${sign || ''}${shown && !shown.front ? `${shown.title} · ` : ''}onced`;
   shown?.changed?.();
+  const busy = document.querySelector('dialog[open], main :is(input, textarea, select):focus');
+  if (reloadAt && reloadAt < Date.now() && !busy && (shown.failed ? !picture.gone : writable())) open(true);
 }
 
 const closeDialogs = () => document.querySelectorAll('dialog[open]').forEach((d) => d.close());
 
-async function open() {
+// open loads the page of the address. With quietly, it replaces the drawn page only by a better one, and
+// leaves the focus where it is.
+async function open(quietly = false) {
   const mine = ++turn;
   const { hash } = location;
   const { page, parts, query } = where();
-  mark('busy', true);
+  reloadAt = 0;
+  mark('busy', !quietly);
   if ($('main').dataset.page !== hash) closeDialogs(); // another page, not the same one again
   let next;
   alone = false;
@@ -80,10 +86,19 @@ async function open() {
     next = await (Object.hasOwn(pages, page) ? pages[page] : overview)(parts, query);
   } catch (e) {
     const gone = e.status === 404;
-    next = { title: gone ? 'Not found' : 'Could not load this page', body: h('section.card', problem(e, !gone && open)) };
+    const failed = e.status === 0 || e.status === 429 || e.status >= 500;
+    next = {
+      title: gone ? 'Not found' : 'Could not load this page', failed,
+      body: h('section.card', problem(e, !gone && (() => open())), failed && h('p.dim.more', 'This page retries automatically.')),
+    };
   }
   if (mine !== turn || !next) {
     next?.left?.();
+    return;
+  }
+  if (next.failed || alone) reloadAt = Date.now() + 2000;
+  if (quietly && (next.failed || alone && !shown.failed)) {
+    next.left?.();
     return;
   }
   shown?.left?.();
@@ -96,7 +111,7 @@ async function open() {
     next.body);
   $('main').dataset.page = hash; // the page that is drawn, not only requested
   frame();
-  document.querySelector('nav [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
+  if (quietly) return;
   scrollTo(0, 0);
   $('main').focus({ preventScroll: true });
 }
@@ -105,9 +120,7 @@ async function start() {
   await introduce();
   mark('stranger', false);
   const name = [h('b', me.name), ` ${me.role}`];
-  put($('who'), me.credentials && (signedIn() ? h('button.quiet', {
-    type: 'button', title: 'Sign out', 'aria-label': `${me.name}, ${me.role}. Sign out`, onclick: forget,
-  }, name) : h('span.dim', name)));
+  put($('who'), me.credentials && h('span.dim', name), signedIn() && h('button.quiet', { type: 'button', onclick: forget }, 'Sign out'));
   await watch(frame);
   await open();
 }
@@ -120,6 +133,7 @@ news.addEventListener('stranger', () => {
   rest();
   shown?.left?.();
   shown = null;
+  reloadAt = 0;
   closeDialogs();
   document.title = 'onced';
   mark('stranger', true);

@@ -15,10 +15,9 @@ const heard = (n) => {
 };
 const clock = (n) => (alive(n) ? `${n.clockOffsetMs > 0 ? '+' : ''}${n.clockOffsetMs} ms`.replace('-', '−') : '–');
 
-// stopping is the node's own check before a stop. A node of 0.2.0 does not tell.
+// stopping is the node's own check before a stop.
 function stopping(n) {
   if (n.role === 'unreachable') return 'does not respond';
-  if (n.safeToStop === undefined) return '–';
   return n.safeToStop ? 'yes' : 'no: writes would stop';
 }
 

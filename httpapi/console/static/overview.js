@@ -1,10 +1,10 @@
 // The first page: uncertain keys, the nodes, and the activity.
 
-import { local, me, space } from './api.js';
+import { local, me, proxy, space } from './api.js';
 import { age, count, h, now, plural, refresh, table } from './dom.js';
 import { archiveReach, nodeTable, warningCard } from './nodes.js';
 import { command, dot } from './parts.js';
-import { forPerson, holds, namespaces, picture, redrivable, uncertain } from './watch.js';
+import { forPerson, holds, namespaces, picture, redrivable, takeover, uncertain } from './watch.js';
 import { quoted, sentence, statuses, to, tone } from './words.js';
 
 const sum = (numbers = []) => numbers.reduce((a, b) => a + b, 0);
@@ -59,20 +59,23 @@ function held() {
     h('p', 'Only then open the namespace, because a key that you have missed can run twice: ', h('code', `onced ns open ${name} --reason WHY`)));
 }
 
-const retries = () => redrivable() > 0 && h('p.more', h('a', { href: '#/uncertain' }, plural(redrivable(), uncertain() ? 'more key' : 'uncertain key')),
-  ' can be settled by a retry, if one comes in time.');
+const others = (n, says) => n > 0 && h('p.more', h('a', { href: '#/uncertain' }, plural(n, uncertain() ? 'more key' : 'uncertain key')), says);
+const retries = () => [
+  others(redrivable(), ' can be settled by a retry, if one comes in time.'),
+  others(takeover(), ' will be taken over by the next caller, which runs the work again.'),
+];
 
 function waiting(oldest) {
   const left = uncertain();
   const most = namespaces().filter(([, n]) => forPerson(n)).sort((a, b) => forPerson(b[1]) - forPerson(a[1]));
   if (!left) {
     return h('section.card', h('h2', 'Needs an operator'),
-      h('div.calm', h('b.huge', '0'), h('p', redrivable() ? 'No key needs an operator yet.' : 'No key is uncertain.')),
+      h('div.calm', h('b.huge', '0'), h('p', redrivable() + takeover() ? `No key needs an operator${redrivable() ? ' yet' : ''}.` : 'No key is uncertain.')),
       retries());
   }
   const says = `${left === 1 ? 'key is' : 'keys are'} uncertain: the work may or may not have run. By default, retries are refused until you give a verdict.`;
   return h('section.card.wants',
-    h('h2', 'Needs an operator', oldest && !redrivable() && h('small', 'longest wait ', age(oldest, 'since'))),
+    h('h2', 'Needs an operator', oldest && !redrivable() && !takeover() && h('small', 'longest wait ', age(oldest, 'since'))),
     h('div.calm', h('b.huge', count(left)), h('p', says)),
     h('ul.shares',
       most.slice(0, 4).map(([name, n]) => h('li', h('a', { href: to('uncertain', [], { namespace: name }) }, name),
@@ -132,11 +135,19 @@ function lately() {
 
 function empty() {
   const name = me.namespaces.includes('*') ? 'default' : me.namespaces[0];
-  const words = [`curl -s ${new URL(`v1/${space(name)}/reserve`, location.href.split('#')[0])}`];
-  if (me.credentials) words.push(`${location.protocol === 'https:' ? '--cacert "$ONCED_CA_FILE" ' : ''}-H "Authorization: Bearer $ONCED_TOKEN"`);
-  words.push(`-H 'Content-Type: application/json' -d '{"key":"order-0001","request":{"amount":10}}'`);
-  return h('section.card', h('h2', 'No key yet'), h('p', 'This command reserves a first key, which appears here within seconds.'),
-    command(words.join(' \\\n  ')), me.credentials && h('p.dim', 'To set the variables, source onced-cluster/admin/env.sh, which onced init wrote.'));
+  // onced console serves only its browser, so curl must go to a node.
+  const node = proxy && picture.cluster?.nodes.find((n) => n.id === picture.node)?.httpAddress;
+  const base = new URL(`v1/${space(name)}`, node || location.href.split('#')[0]);
+  const curl = ['curl -sS', "-H 'Content-Type: application/json'"];
+  if (me.credentials) curl.push(`${base.protocol === 'https:' ? '--cacert "$ONCED_CA_FILE" ' : ''}-H "Authorization: Bearer $ONCED_TOKEN"`);
+  const lines = [
+    `call() { ${curl.join(' ')} ${quoted(`${base}/`)}"$1" -d "$2"; }`,
+    `token=$(call reserve '{"key":"order-0001","request":{"amount":10}}' | sed -n 's/.*"token":"\\([0-9]*\\)".*/\\1/p')`,
+    `call commit '{"key":"order-0001","token":"'"$token"'","response":{"charged":10}}'`,
+  ];
+  return h('section.card', h('h2', 'No key yet'),
+    h('p', 'These commands reserve a first key, and commit it with a response. The key appears here within seconds.'),
+    command(lines.join('\n')), me.credentials && h('p.dim', 'To set the variables, source onced-cluster/admin/env.sh, which onced init wrote.'));
 }
 
 export default async function overview() {

@@ -2,20 +2,22 @@
 
 import { h } from './dom.js';
 import { facts } from './parts.js';
+import { describeExecReplay, isGuardKey } from './replayable.js';
 import { describeGuardReplay } from './response.js';
 
 const refusal = (status, code) => `HTTP ${status} idempotency_${code}`;
 const duplicate = refusal(409, 'duplicate');
 
-// Each case is a sentence, then the response through a guard, from the API, and from a client library.
+// Each case is a sentence, then the response through a guard, from the API, from a client library and from onced exec.
 const refused = (says, response) => [says, response, response];
 const runs = (says) => [says, 'the service’s new response', 'HTTP 201, with a new claim'];
 
 function describeSettled(r, policy) {
   const failed = r.status === 'failed';
   const says = `The key is recorded as ${r.status}, so a retry does not run the work.`;
-  if (policy.onDuplicate === 'reject') return refused(`${says} This namespace replays no responses.`, duplicate);
-  if (r.responseUnreadable) return refused(says, duplicate);
+  const nothing = [duplicate, duplicate, 'an error with the code idempotency_duplicate', 'exit code 125'];
+  if (policy.onDuplicate === 'reject') return [`${says} This namespace replays no responses.`, ...nothing];
+  if (r.responseUnreadable) return [says, ...nothing];
 
   if (r.responseWithheld) { // so is whether a secret was redacted from it
     const unless = 'the stored response, or an error if it is incomplete';
@@ -25,7 +27,7 @@ function describeSettled(r, policy) {
   const stored = r.response !== undefined;
   const result = stored && !r.redacted?.length ? 'the stored response' : 'the error NotReplayable (in Go, ErrReplay)';
   return [says, describeGuardReplay(r) ?? duplicate, `HTTP 200, with the verdict ${stored ? 'and the' : 'but no'} response`,
-    failed ? 'the error Failed (in Go, FailedError)' : result];
+    failed ? 'the error Failed (in Go, FailedError)' : result, describeExecReplay(r)];
 }
 
 function describeByStatus(r, policy) {
@@ -47,20 +49,25 @@ function describeByStatus(r, policy) {
   }
 }
 
-// describeRetry describes what the same request gets for a record. policy is left out where it is not known.
-export function describeRetry(r, policy) {
-  const [says, guard, api, library] = describeByStatus(r, policy ?? {});
-  const exec = library && r.status === 'committed' && r.response === undefined && !r.responseOmitted && !r.responseWithheld;
+// describeRetry describes what the same request gets for a record.
+export function describeRetry(r, policy = {}) {
+  const [says, guard, api, library, exec] = describeByStatus(r, policy);
   return h('div.retry', h('p', says),
-    facts([['Gateway or middleware', guard], ['HTTP API', api], ['Client library', library], ['onced exec', exec && 'exit code 0, and no output']]),
-    library && h('p.dim', 'A webhook route responds 2xx if the key is committed, or if an operator gave the verdict.',
-      ` A route ${policy ? '' : 'or namespace '}that rejects duplicates responds 409.`));
+    facts([['Gateway or middleware', guard], ['HTTP API', api], ['Client library', library], ['onced exec', !isGuardKey(r) && exec]]),
+    library && policy.onDuplicate !== 'reject' && h('p.dim', 'A webhook route responds 2xx if the key is committed, or if an operator gave the verdict.',
+      ' A route that rejects duplicates responds 409.'));
 }
 
-// describeRetryAfterVerdict describes it for the body of a resolve.
-// Only a node can tell whether it will keep the response as it is.
-export const describeRetryAfterVerdict = ({ verdict, response, unbound }, policy) => [
-  describeRetry({ status: verdict === 'not_applied' ? 'released' : verdict, response, unbound }, policy),
-  response !== undefined && h('p.dim', 'If the response is too large for the namespace, or a secret in it is redacted, ',
-    'a gateway or middleware responds 409, and a client library reports NotReplayable.'),
-];
+// describeRetryAfterVerdict describes it for records that get the body of a resolve. policies is a Map by
+// namespace. Where they differ in whether they replay, each kind gets its own description.
+export function describeRetryAfterVerdict({ verdict, response, unbound }, records, policies) {
+  const kinds = Map.groupBy(records, (r) => verdict !== 'not_applied' && policies.get(r.namespace).onDuplicate);
+  return [...kinds.values()].map((some) => [
+    kinds.size > 1 && h('p', h('b', `In ${[...new Set(some.map((r) => r.namespace))].join(', ')}:`)),
+    describeRetry({
+      ...(some.find((r) => !isGuardKey(r)) ?? some[0]),
+      status: verdict === 'not_applied' ? 'released' : verdict, response, redrivable: false, takeover: false,
+      unbound: unbound || some.every((r) => r.unbound),
+    }, policies.get(some[0].namespace)),
+  ]);
+}

@@ -2,13 +2,14 @@
 
 import { may, post, space } from './api.js';
 import { h, put } from './dom.js';
-import { problem, reread } from './parts.js';
-import { field, input } from './verdict.js';
+import { reread } from './parts.js';
+import { explainFailure, field, input, isUnanswered } from './verdict.js';
 
 export function unbindForm(r) {
   if (r.status !== 'released' || r.unbound || !r.resolution || !r.token || !may('operator')) return '';
   const fault = h('div');
   const button = h('button.main', { type: 'submit' }, 'Unbind the key');
+  let unanswered = false;
   const submit = async (e) => {
     e.preventDefault();
     const { reason, actor } = e.target.elements;
@@ -21,7 +22,8 @@ export function unbindForm(r) {
       });
       reread(fault);
     } catch (x) {
-      put(fault, problem(x));
+      put(fault, explainFailure(x, unanswered, fault));
+      unanswered ||= isUnanswered(x);
     }
     button.disabled = false;
   };

@@ -1,67 +1,62 @@
 // Uncertain keys of all namespaces, oldest first.
 
-import { may, read } from './api.js';
-import { age, clock, count, h, plural, put, table } from './dom.js';
+import { may, news, read } from './api.js';
+import { age, clock, count, h, now, plural, put, table } from './dom.js';
 import { exportButton } from './export.js';
 import { chip, choice, entry, more, problem, reread } from './parts.js';
 import { settleTogether } from './together.js';
-import { redrivable, uncertain as forPeople } from './watch.js';
-import { to } from './words.js';
+import { allUncertain, uncertain as forPeople } from './watch.js';
+import { rowLink, to } from './words.js';
 
 let sheet; // the form; it survives when the page is redrawn
 
-const counted = () => `${forPeople()} ${redrivable()}`;
+const counted = () => `${allUncertain()} ${forPeople()}`;
 
 const atOnce = 200;
 const mostGroups = 12;
 const mostGrouped = 10_000; // keys that a node counts
 const waits = [['', 'any time'], ['10m', '10 minutes'], ['1h', 'an hour'], ['24h', 'a day']];
 
-// selection has the selected keys as they were then. Keys that became uncertain later are
-// not in it, because nobody has looked at them.
-class Selection {
-  #records = new Map();
+const idOf = (r) => `${r.namespace}/${r.key}`;
 
-  constructor(changed) {
-    this.changed = changed;
-  }
+// selection has the selected keys as they were then, by id. Keys that became uncertain later are not in it,
+// because nobody has looked at them. It outlasts a visit to another page, but not a change of the filter.
+const selection = new Map();
+let selectedUnder = '';
+const idsByGroup = new Map(); // of the groups that have been read
+const groupName = (g) => JSON.stringify([g.namespace, g.pattern, g.holder, g.count, g.newest]);
+news.addEventListener('stranger', () => selection.clear());
 
-  static id = (r) => `${r.namespace}/${r.key}`;
-
-  has = (id) => this.#records.has(id);
-
-  get list() {
-    return [...this.#records.values()];
-  }
-
-  put(records, on) {
-    for (const r of records) {
-      if (on) this.#records.set(Selection.id(r), r);
-      else this.#records.delete(Selection.id(r));
-    }
-    this.changed();
-  }
-
-  clear() {
-    this.#records.clear();
-    this.changed();
-  }
-}
-
-// everyOne reads the keys that a group has counted, as far as they are still uncertain.
-async function everyOne(group, filter) {
-  const { namespace, pattern, holder = '' } = group;
-  // To the node, an empty filter means any.
-  const isCounted = (r) => (pattern || !r.operation) && (r.holder ?? '') === holder && r.uncertainSince <= group.newest;
+// readAll reads the keys that a filter selects, oldest first, up to those that became uncertain at newest.
+async function readAll(filter, newest) {
   const all = [];
   let cursor;
   do {
-    const page = await read('uncertain', { ...filter, namespace, pattern, holder, limit: 1000, cursor });
-    all.push(...page.records.filter(isCounted));
-    cursor = page.nextCursor;
-  } while (cursor && all.length < group.count);
-  return all.slice(0, group.count);
+    const page = await read('uncertain', { ...filter, limit: 1000, cursor });
+    const early = page.records.filter((r) => r.uncertainSince <= newest);
+    all.push(...early);
+    cursor = (early.length || !page.records.length) && page.nextCursor;
+  } while (cursor);
+  return all;
 }
+
+// restoreSelection keeps the selected keys that have not changed.
+async function restoreSelection(filter) {
+  if (selectedUnder !== JSON.stringify(filter)) selection.clear();
+  selectedUnder = JSON.stringify(filter);
+  if (!selection.size) return idsByGroup.clear();
+  const earlier = [...selection];
+  const newest = earlier.map(([, r]) => r.uncertainSince).sort().at(-1);
+  const current = new Map((await readAll(filter, newest)).map((r) => [idOf(r), r]));
+  for (const [id, r] of earlier) {
+    if (current.get(id)?.token !== r.token || current.get(id).version !== r.version) selection.delete(id);
+  }
+}
+
+// groupFilter selects exactly the keys of a group. To the node, an empty filter means any. Only an operator sees holders.
+const groupFilter = ({ namespace, pattern, holder }, filter) => ({
+  ...filter, namespace, pattern, holder, without: [!pattern && 'operation', !holder && may('operator') && 'holder'].filter(Boolean).join(),
+});
 
 // firstPage reads on until it has a record: a node looks at only 10,000 for each page.
 async function firstPage(filter) {
@@ -76,47 +71,38 @@ async function firstPage(filter) {
 const column = () => (may('operator') ? [[h('span.sr', 'Select'), 'check']] : []);
 const check = (name, attributes) => may('operator') && h('td.check', h('input', { type: 'checkbox', 'aria-label': name, ...attributes }));
 
-function groupRow(group, filter, selection, faults) {
+function groupRow(group, filter, onchange) {
   const { namespace, pattern, holder, count: n, oldest } = group;
   const name = pattern || 'no operation';
-  const change = async ({ target }) => {
-    put(faults);
-    target.disabled = true;
-    try {
-      if (target.checked) group.records = await everyOne(group, filter);
-      target.disabled = false;
-      selection.put(group.records ?? [], target.checked);
-    } catch (e) {
-      target.checked = false;
-      put(faults, problem(e));
-    }
-    target.disabled = false;
-  };
   return h('tr',
-    check(`Select all ${count(n)} of ${name} in ${namespace}${holder ? ` by ${holder}` : ''}`, { onchange: change }),
-    h('td', h('a.row', { href: to('uncertain', [], { ...filter, namespace, pattern, holder }) }, name)),
-    h('td', namespace), h('td.wide', holder || '–'), h('td.wide', age(oldest, 'since')),
+    check(`Select all ${count(n)} of ${name} in ${namespace}${holder ? ` by ${holder}` : ''}`, { onchange }),
+    h('td', h('a.row', { href: to('uncertain', [], groupFilter(group, filter)) }, name), holder && h('div.dim.narrow', holder)),
+    h('td.name', namespace), h('td.wide', holder || '–'), h('td.wide', age(oldest, 'since')),
     h('td.num', count(n), group.redrivable && h('div.dim', `${count(group.redrivable)} can be retried`)));
 }
 
 const waitsFor = (r) => (r.redrivable ? ['a retry, until ', clock(r.redriveUntil)] : h('span.hot', 'an operator'));
 
-const row = (r, selection) => h('tr',
+const row = (r, select) => h('tr',
   check(`Select ${r.sentKey || r.key}`, {
-    'data-id': Selection.id(r), checked: selection.has(Selection.id(r)), onchange: (e) => selection.put([r], e.target.checked),
+    'data-id': idOf(r), checked: selection.has(idOf(r)), onchange: (e) => select([r], e.target.checked),
   }),
-  h('td', h('a.row.mono', { href: to('key', [r.namespace, r.key]), title: r.sentKey && `Stored as ${r.key}` }, r.sentKey || r.key),
-    r.correlationId && h('div.dim.mono', r.correlationId)),
+  h('td', rowLink(r), r.correlationId && h('div.dim.mono', r.correlationId)),
   h('td', age(r.uncertainSince, 'since')), h('td', r.takeover ? 'the next caller' : waitsFor(r)), h('td.wide', r.namespace),
-  h('td.wide', r.operation || '–', r.doubtReason && h('div.dim', r.doubtReason)), h('td.wide', r.holder || '–'), h('td.num.wide', count(r.attempt)));
+  h('td.wide.name', r.operation || '–', r.doubtReason && h('div.dim', r.doubtReason)), h('td.wide', r.holder || '–'), h('td.num.wide', count(r.attempt)));
 
 export default async function uncertain(parts, query) {
-  const filter = Object.fromEntries(['namespace', 'operation', 'pattern', 'holder', 'olderThan', 'search'].map((name) => [name, query.get(name) ?? '']));
-  const first = await firstPage(filter);
+  const filter = Object.fromEntries(['namespace', 'operation', 'pattern', 'holder', 'without', 'olderThan', 'search'].map((name) => [name, query.get(name) ?? '']));
+  const readAt = new Date(now()).toISOString();
+  const [first] = await Promise.all([firstPage(filter), restoreSelection(filter)]);
   const patterns = first.patterns ?? [];
   // The total is that of the namespaces. With other filters, the groups are counted.
-  const narrow = Boolean(filter.operation || filter.pattern || filter.holder || filter.olderThan || filter.search);
+  const narrow = Boolean(filter.operation || filter.pattern || filter.holder || filter.without || filter.olderThan || filter.search);
   const total = narrow ? first.grouped : first.total;
+  // A node lists only the largest groups, and groups only the oldest keys.
+  const allGrouped = total < mostGrouped && patterns.reduce((sum, g) => sum + g.count, 0) === total;
+  const newest = allGrouped ? patterns.map((g) => g.newest).sort().at(-1) : readAt;
+  const waiting = !first.records.every((r) => r.takeover) || first.nextCursor && forPeople() > 0;
 
   const tray = h('div.tray', { role: 'region', 'aria-label': 'Selected keys', hidden: true });
   const groups = h('section.card.groups');
@@ -125,35 +111,67 @@ export default async function uncertain(parts, query) {
   const faults = h('div');
   const exported = h('div');
 
-  const selection = new Selection(() => {
-    const { list } = selection;
+  const exports = exportButton(filter, () => new Set(selection.keys()), exported);
+
+  const drawSelection = () => {
+    const { size } = selection;
+    const whole = size >= total && size > 0;
     for (const box of rows.querySelectorAll('input')) box.checked = selection.has(box.dataset.id);
     groups.querySelectorAll('input').forEach((box, i) => {
-      if (box.disabled && list.length) return; // its keys are being read
-      const { records = [] } = patterns[i];
-      const n = records.filter((r) => selection.has(Selection.id(r))).length;
-      box.checked = n > 0 && n === records.length;
+      if (box.disabled) return; // its keys are being read
+      const ids = idsByGroup.get(groupName(patterns[i])) ?? [];
+      const n = ids.filter((id) => selection.has(id)).length;
+      box.checked = whole || n > 0 && n === ids.length;
       box.indeterminate = n > 0 && !box.checked;
     });
-    tray.hidden = !list.length;
-    put(tray, h('b', { role: 'status' }, `${plural(list.length, 'key')} selected`),
-      h('button', { type: 'button', onclick: () => { sheet = settleTogether(list, reload); } }, 'Resolve them together'),
-      h('button.quiet', { type: 'button', onclick: () => selection.clear() }, 'Clear'));
-  });
+    exports.textContent = size ? 'Export selection' : 'Export as CSV';
+    tray.hidden = !size;
+    put(tray, h('b', { role: 'status' }, `${plural(size, 'key')} selected`),
+      h('button', { type: 'button', onclick: () => { sheet = settleTogether([...selection.values()], reload); } }, 'Resolve them together'),
+      h('button.quiet', { type: 'button', onclick: () => select([...selection.values()], false) }, 'Clear'));
+  };
+  const select = (records, on) => {
+    for (const r of records) {
+      if (!on) selection.delete(idOf(r));
+      else if (!selection.has(idOf(r))) selection.set(idOf(r), r);
+    }
+    drawSelection();
+  };
+  // selectAll selects or deselects what was counted when the page was read, as far as it is still uncertain.
+  const selectAll = async (control, on, of, until, group) => {
+    put(faults);
+    control.disabled = true;
+    let records = [];
+    try {
+      records = (await readAll(of, until)).slice(0, group?.count);
+      if (group) idsByGroup.set(groupName(group), records.map(idOf));
+    } catch (e) {
+      put(faults, problem(e));
+    }
+    control.disabled = false;
+    if (page.isConnected) select(records, on);
+  };
+  const toggle = (g) => ({ target }) => selectAll(target, target.checked, groupFilter(g, filter), g.newest, g);
 
   const add = (page) => {
-    rows.append(...page.records.map((r) => row(r, selection)));
+    rows.append(...page.records.map((r) => row(r, select)));
     shown.textContent = `${count(rows.children.length)} of ${count(total)} shown`;
     return page.nextCursor;
   };
 
   if (total > 1 && patterns.length) {
-    const left = patterns.length - mostGroups;
+    const groupRows = (some) => some.map((g) => groupRow(g, filter, toggle(g)));
+    const body = h('tbody', groupRows(patterns.slice(0, mostGroups)));
+    const smaller = patterns.slice(mostGroups);
+    const unfold = ({ target }) => {
+      body.append(...groupRows(smaller));
+      target.remove();
+      drawSelection();
+    };
     put(groups,
       h('h2', 'Groups', h('small', first.total > mostGrouped ? `among the oldest ${count(mostGrouped)}` : 'by operation and holder')),
-      table('Groups', [...column(), 'Operation', 'Namespace', ['Holder', 'wide'], ['Longest wait', 'wide'], ['Keys', 'num']],
-        patterns.slice(0, mostGroups).map((g) => groupRow(g, filter, selection, faults))),
-      left > 0 && h('p.dim', `and ${plural(left, 'smaller group')}`));
+      table('Groups', [...column(), 'Operation', 'Namespace', ['Holder', 'wide'], ['Longest wait', 'wide'], ['Keys', 'num']], body),
+      smaller.length > 0 && h('button', { type: 'button', onclick: unfold }, `Show ${plural(smaller.length, 'smaller group')}`));
   }
   const list = () => h('section.card', h('h2', 'Oldest first', shown),
     table('Uncertain keys, oldest first', [
@@ -161,7 +179,7 @@ export default async function uncertain(parts, query) {
     ], rows),
     more(add(first), async (cursor) => add(await read('uncertain', { ...filter, limit: atOnce, cursor }))));
   const none = () => h('section.card', h('p', narrow || filter.namespace
-    ? `No uncertain keys match. Without the filters, there are ${count(forPeople() + redrivable())}.`
+    ? `No uncertain keys match. Without the filters, there are ${count(allUncertain())}.`
     : 'No key is uncertain.'));
 
   const reload = () => reread(page);
@@ -178,15 +196,19 @@ export default async function uncertain(parts, query) {
       choice('Namespace', filter.namespace, [['', 'all'], ...names], (namespace) => go({ namespace })),
       choice('Uncertain for at least', filter.olderThan, waits, (olderThan) => go({ olderThan })),
       h('form', { onsubmit: search }, entry('Key as sent, or request id', 'search', filter.search)),
-      ['operation', 'pattern', 'holder'].map((name) => chip(name, filter[name], () => go({ [name]: '' }))),
-      total > 0 && may('operator') && exportButton(filter, exported)),
+      ['operation', 'pattern', 'holder', 'without'].map((name) => chip(name, filter[name], () => go({ [name]: '' }))),
+      total > 0 && may('operator') && [
+        h('button.all', { type: 'button', onclick: (e) => selectAll(e.target, true, filter, newest) }, 'Select all'), exports,
+      ]),
     faults, exported, total ? [groups, list(), tray] : none());
+  drawSelection();
   return {
     title: total ? plural(total, 'uncertain key') : 'Uncertain',
     note: total > 0 && h('p.lead', 'The oldest has been uncertain for ', age(first.records[0]?.uncertainSince, 'since'),
       '. The work of an uncertain key may or may not have run. ',
       first.redrivable && `Retries can settle ${count(first.redrivable)} of these keys, if they come in time. `,
-      first.redrivable !== total && [first.redrivable ? 'For the others, check' : 'Check',
+      !waiting && 'These keys need no operator: the next caller of each takes it over, and runs the work.',
+      waiting && first.redrivable !== total && [first.redrivable ? 'For the others, check' : 'Check',
         ' where the effect would show, such as a bank statement. Then open the key, and record what you found.']),
     body: page,
     changed() {

@@ -1,8 +1,9 @@
 // The form to resolve uncertain keys.
 
-import { exact, may, me, post, space } from './api.js';
+import { exact, may, me, news, post, space } from './api.js';
 import { age, at, h, now, plural, put } from './dom.js';
 import { command, problem, reread } from './parts.js';
+import { whyNotReplayable } from './replayable.js';
 import { describeRetryAfterVerdict } from './retry.js';
 import { again, writable } from './watch.js';
 import { quoted } from './words.js';
@@ -46,18 +47,18 @@ function warnBeforeFreeing(records) {
 const details = {
   committed: (records) => field('response', 'Response to replay',
     [`JSON${records.length > 1 ? ', the same for all keys' : ''}. `, h('b', 'You cannot add or change it later.'),
-      ' The namespace’s policy may redact secrets in the response, or drop a response that is too large.'],
+      ' A response is refused if it is too large, or has a secret that the namespace would redact.'],
     h('textarea', { id: 'response', name: 'response', rows: 2, spellcheck: 'false', placeholder: '{"chargeId":"ch_81"}' })),
 
   failed: () => field('errorCode', 'Error code', 'A short code that programs can check.', input('errorCode', { value: 'never_arrived', maxlength: 128 })),
 
   not_applied(records) {
     const one = records.length === 1;
-    const sure = one ? records[0].key : String(records.length);
+    const sure = one ? records[0].sentKey || records[0].key : String(records.length);
     return [
       warnBeforeFreeing(records),
-      field('sure', one ? 'Type the key to confirm' : `Type the number of keys to confirm: ${sure}`, '',
-        input('sure', { 'data-is': sure, spellcheck: 'false', inputmode: one ? 'text' : 'numeric' })),
+      field('sure', [`Type the ${one ? 'key' : 'number of keys'} to confirm: `, h('span.mono', sure)], '',
+        input('sure', { 'data-is': sure, 'data-or': one ? records[0].key : sure, spellcheck: 'false', inputmode: one ? 'text' : 'numeric' })),
       one && (records[0].unbound ? h('p', 'Any request may then use the key.')
         : h('div.field', h('label.choice', input('unbound', { type: 'checkbox', required: false }), h('b', 'Also allow another request'),
           h('small', 'For example another card after a decline. Without this, another request is refused as a conflict.')))),
@@ -82,7 +83,7 @@ function everyAttempt(records, verdict) {
 // returned since the record was read, nothing is resolved.
 function judgement({ verdict, reason, actor, response, errorCode, unbound }) {
   const said = { verdict: verdict.value, reason: reason.value.trim(), actor: actor.value.trim() };
-  if (said.verdict === 'committed' && response.value.trim()) said.response = exact(response.value);
+  if (said.verdict === 'committed' && response.value.trim()) Object.assign(said, { response: exact(response.value), replayable: true });
   if (said.verdict === 'failed') said.errorCode = errorCode.value.trim();
   if (unbound?.checked) said.unbound = true;
   return (r) => ({
@@ -91,18 +92,16 @@ function judgement({ verdict, reason, actor, response, errorCode, unbound }) {
   });
 }
 
-// previewRetry says what retries will get after the verdict in the form, and warns if it has no response.
-function previewRetry({ verdict, response }, policy) {
+// previewRetry says what retries will get after the verdict in the form. It warns if that has no response,
+// and promises nothing for a response that is refused.
+function previewRetry({ verdict, response }, records, policies) {
   if (!verdict.value || verdict.value === 'not_applied') return '';
-  const said = { verdict: verdict.value };
-  try {
-    if (response?.value.trim()) said.response = exact(response.value);
-  } catch {
-    said.response = response.value; // not JSON yet
-  }
-  const bare = Boolean(response) && said.response == null;
-  return h(bare ? 'div.box.warn.bare' : 'div.box',
-    h('p', h('b', 'What a retry will get', bare && ' if you enter no response')), describeRetryAfterVerdict(said, policy));
+  const text = response?.value.trim() ?? '';
+  const refusal = whyNotReplayable(text, records, policies);
+  if (refusal) return h('div.box.bad.refused', h('p', h('b', 'This response cannot be recorded. '), refusal));
+  const bare = response && !text && [...policies.values()].some((p) => p.onDuplicate !== 'reject');
+  return h(bare ? 'div.box.warn.bare' : 'div.box', h('p', h('b', 'What a retry will get', bare && ' if you enter no response')),
+    describeRetryAfterVerdict({ verdict: verdict.value, response: text ? exact(text) : undefined }, records, policies));
 }
 
 function inShell(r, { verdict, reason, actor, response, errorCode, allAttempts, unbound }) {
@@ -116,23 +115,38 @@ function inShell(r, { verdict, reason, actor, response, errorCode, allAttempts, 
 }
 
 // complete reports whether everything is filled in, and marks the field that is not.
-function complete(form) {
+function complete(form, records, policies) {
   const { sure, response } = form.elements;
-  sure?.setCustomValidity(sure.value === sure.dataset.is ? '' : `Type exactly: ${sure.dataset.is}`);
-  try {
-    if (response?.value.trim()) JSON.parse(response.value);
-    response?.setCustomValidity(!response.value || JSON.rawJSON ? '' : 'This browser is too old, and could change numbers in the response. Use onced resolve instead');
-  } catch {
-    response.setCustomValidity('This is not JSON. Text goes in quotes: "like this"');
-  }
+  sure?.setCustomValidity([sure.dataset.is, sure.dataset.or].includes(sure.value) ? '' : `Type exactly: ${sure.dataset.is}`);
+  response?.setCustomValidity(whyNotReplayable(response.value, records, policies));
   return form.reportValidity();
 }
 
-const changedMeanwhile = ['idempotency_stale_token', 'idempotency_already_settled', 'idempotency_in_flight'];
+const changedMeanwhile = ['stale_token', 'stale_version', 'already_settled', 'in_flight', 'not_found'].map((code) => `idempotency_${code}`);
+export const isUnanswered = (x) => x.status === 0 || x.status >= 500 && x.problem.applied !== 'no';
+
+// explainFailure says what has become of a verdict whose call has failed. unanswered: an earlier call got no response.
+export function explainFailure(x, unanswered, part) {
+  const reload = h('button', { type: 'button', onclick: () => reread(part) }, 'Show the key as it is now');
+  if (x.problem?.verdictRecordedAt) {
+    const status = x.problem.record?.status;
+    return h('div.box', { role: 'status' }, h('p', h('b', 'Your earlier verdict was recorded'), `, on ${at(x.problem.verdictRecordedAt)}. `,
+      status ? `The key has been used since, and is now ${status}.` : 'The record has been removed since.', ' Sending the verdict again has changed nothing.'), reload);
+  }
+  return [problem(x), isUnanswered(x) && h('p', 'The verdict may have been recorded. Sending the same one again does no harm.'),
+    changedMeanwhile.includes(x.code) && h('div.box', h('p', unanswered
+      ? 'This try has changed nothing, but your earlier one may have been recorded. The key’s history shows that.'
+      : 'Nothing was recorded. Check the key again: the work may have run since you checked.'), reload)];
+}
+
+// drafts keeps what was typed for some records while another verdict or page is shown. A confirmation is not kept.
+const drafts = new Map();
+const drafted = ['verdict', 'response', 'errorCode', 'reason', 'actor'];
+news.addEventListener('stranger', () => drafts.clear());
 
 // verdictForm is for one or many records. It calls send with a function that makes the body
-// for a record, and with a place to show progress.
-export function verdictForm(records, send, policy) {
+// for a record, and with a place to show progress. policies is a Map by namespace.
+export function verdictForm(records, send, policies) {
   if (!may('operator')) {
     return h('section.card', h('h2', 'What happened?'),
       h('p', `Resolving a key needs the role operator. You are signed in as ${me.name}, with the role ${me.role}.`));
@@ -146,9 +160,17 @@ export function verdictForm(records, send, policy) {
   const does = one ? 'Record this verdict' : `Resolve ${plural(records.length, 'key')}`;
   const button = h('button.main', { type: 'submit' }, does);
 
-  const typed = () => {
+  const id = records.map((r) => `${r.namespace}/${r.key}/${r.token}/${r.version}`).join();
+  const draft = drafts.get(id) ?? {};
+  let unanswered = false; // an earlier try may have been recorded
+
+  const restore = () => {
+    for (const name of drafted) if (name in draft && form.elements[name]) form.elements[name].value = draft[name];
+  };
+  const typed = ({ target } = {}) => {
+    if (drafted.includes(target?.name)) drafts.set(id, Object.assign(draft, { [target.name]: target.value }));
     for (const el of form.elements) el.setCustomValidity?.('');
-    put(after, previewRetry(form.elements, policy));
+    put(after, previewRetry(form.elements, records, policies));
     shell.hidden = !one || !form.elements.verdict.value;
     if (!shell.hidden) shell.querySelector('code').textContent = inShell(one, form.elements);
   };
@@ -157,21 +179,22 @@ export function verdictForm(records, send, policy) {
       button.className = target.value === 'not_applied' ? 'danger' : 'main';
       button.textContent = `${does}: ${inShort[target.value]}`; // arrow keys also change the choice
       put(more, details[target.value](records), everyAttempt(records, target.value));
+      draft.verdict = target.value;
+      restore();
     }
-    typed();
+    typed({ target });
   };
   const submit = async (e) => {
     e.preventDefault();
-    if (!writable() || !complete(form)) return;
+    if (!writable() || !complete(form, records, policies)) return;
     sessionStorage.setItem('onced.actor', form.elements.actor.value.trim());
     button.disabled = true;
     put(fault);
     try {
       await send(judgement(form.elements), fault);
     } catch (x) {
-      put(fault, problem(x),
-        changedMeanwhile.includes(x.code) && h('p', 'Nothing was recorded. Reload the page and check the key again: the work may have run since you checked.'),
-        (x.status === 0 || x.problem?.applied === 'unknown') && h('p', 'The verdict may have been recorded. Sending the same one again does no harm.'));
+      put(fault, x.progress && h('p.box', x.progress), explainFailure(x, unanswered, card));
+      unanswered ||= isUnanswered(x);
     }
     button.disabled = false;
   };
@@ -197,6 +220,8 @@ export function verdictForm(records, send, policy) {
         'this page cannot reach a leader. What you have typed stays here, so you can send it when a leader responds.')));
   };
   card.changed();
+  restore();
+  if (draft.verdict) choose({ target: form.querySelector('[name=verdict]:checked') });
   return card;
 }
 
@@ -206,6 +231,6 @@ export function settleOne(record, policy) {
     await post(`${space(record.namespace)}/resolve`, body(record));
     await again();
     reread(card);
-  }, policy);
+  }, new Map([[record.namespace, policy]]));
   return card;
 }

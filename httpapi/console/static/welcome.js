@@ -1,13 +1,20 @@
 // Asking for a token, once per tab.
 
-import { use } from './api.js';
+import { proxy, use } from './api.js';
 import { $, h, put } from './dom.js';
-import { problem } from './parts.js';
+import { command, problem } from './parts.js';
 
 const unknown = 'This cluster does not know this API token. It may be mistyped, rotated, revoked, or from another cluster.';
 
 // welcome shows the form, and calls start if the cluster knows the token.
 export function welcome(start) {
+  if (proxy === 'token') { // it would replace any token that is entered here
+    put($('main'), h('section.card.welcome', h('h1', 'Restart onced console'),
+      h('p', 'The cluster no longer accepts the API token that onced console was started with. It may have been rotated or revoked.'),
+      h('p', 'Stop the command with Ctrl-C, restart it with a valid token, and open the new address that it prints:'),
+      command('onced console --token-file FILE')));
+    return;
+  }
   const fault = h('div');
   const token = h('input', {
     id: 'token', type: 'password', autocomplete: 'off', required: true, spellcheck: 'false', 'aria-describedby': 'token-help',

@@ -23,6 +23,9 @@ export const to = (page, parts = [], q) => `#/${[page, ...parts.map(enc)].join('
 
 export const keyLink = (namespace, key) => h('a.mono', { href: to('key', [namespace, key]) }, key);
 
+// rowLink opens a record from a list. It has the key as the caller sent it, where that is known.
+export const rowLink = (r) => h('a.row.mono', { href: to('key', [r.namespace, r.key]), title: r.sentKey && `Stored as ${r.key}` }, r.sentKey || r.key);
+
 // Events of a key: [tone, words].
 const ofKey = {
   granted: ['run', 'was granted'],

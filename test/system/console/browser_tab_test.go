@@ -98,10 +98,13 @@ func (b *browserTab) recordRequestOrPageError(event any) {
 // do runs steps. Each of them waits for the elements that it needs.
 func (b *browserTab) do(steps ...browserStep) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
-	defer cancel()
-	if err := chromedp.Do(ctx, steps...); err != nil {
-		b.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, b.pageText())
+	for i, step := range steps {
+		ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
+		err := chromedp.Do(ctx, step)
+		cancel()
+		if err != nil {
+			b.t.Fatalf("step %d in the browser failed: %v\nThe page says:\n%s", i+1, err, b.pageText())
+		}
 	}
 }
 
@@ -179,6 +182,13 @@ func (b *browserTab) typeText(text string) {
 func (b *browserTab) waitForPage(hash string) {
 	b.t.Helper()
 	b.waitUntil(fmt.Sprintf("decodeURIComponent(location.hash).startsWith(%q) && document.querySelector('main').dataset.page === location.hash", hash))
+}
+
+// open goes to a page of the console, and waits until it is drawn.
+func (b *browserTab) open(hash string) {
+	b.t.Helper()
+	evalJS[string](b, fmt.Sprintf("location.hash = %q", hash))
+	b.waitForPage(hash)
 }
 
 // signIn enters a token into the page.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,6 +16,60 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
+
+// exportCSV clicks the button for the export, and returns the file.
+func (b *browserTab) exportCSV() string {
+	b.t.Helper()
+	downloads := b.t.TempDir()
+	allow := cdpbrowser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: downloads}
+	if _, err := chromedp.Call(b.ctx, cdpbrowser.SetDownloadBehavior, allow); err != nil {
+		b.t.Fatal(err)
+	}
+	b.do(click("button.export"))
+	var got []byte
+	nodetest.Eventually(b.t, "the file is saved", func() bool {
+		got, _ = os.ReadFile(filepath.Join(downloads, "open.csv"))
+		return len(got) > 0
+	})
+	return string(got)
+}
+
+// testExportHasExactlyTheChosenKeys: the file goes to resolve --from, so a key too many may get a wrong verdict.
+func (c *testCluster) testExportHasExactlyTheChosenKeys(t *testing.T) {
+	c.t = t
+	c.createNamespace("groups")
+	c.makeUncertainKeys("groups", "charge", "gw-1", numberedKeys("with-both", 5)...)
+	c.makeUncertainKeys("groups", "charge", "", numberedKeys("no-holder", 4)...)
+	c.makeUncertainKeys("groups", "", "gw-1", numberedKeys("no-operation", 3)...)
+	c.makeUncertainKeys("groups", "", "", numberedKeys("with-neither", 2)...)
+	c.awaitUncertainCount("groups", 14)
+
+	b := openTab(t, c.url(0), "#/")
+	b.do(chromedp.EmulateViewport(1440, 1600)) // so that the tray covers no row
+	b.signIn(c.Token)
+	assertExport := func(want ...string) {
+		t.Helper()
+		var got []string
+		for _, line := range strings.Split(strings.TrimSpace(b.exportCSV()), "\n")[1:] {
+			got = append(got, strings.Split(line, ",")[4])
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("the export has the keys %q, want %q", got, want)
+		}
+	}
+	for i, keys := range [][]string{numberedKeys("no-holder", 4), numberedKeys("no-operation", 3), numberedKeys("with-neither", 2)} {
+		b.open("#/uncertain?namespace=groups")
+		b.do(click(fmt.Sprintf(".groups tbody tr:nth-child(%d) a", i+2)))
+		b.waitForText("main h1", fmt.Sprint(len(keys), " uncertain keys"))
+		assertExport(keys...)
+	}
+
+	b.open("#/uncertain?namespace=groups")
+	b.do(click(".groups tbody tr:nth-child(4) input"))
+	b.waitForText(".tray", "2 keys selected")
+	b.do(click(`[data-id="groups/with-both-00003"]`))
+	assertExport("with-both-00003", "with-neither-00000", "with-neither-00001")
+}
 
 func (c *testCluster) testExportMatchesCLI(t *testing.T) {
 	c.t = t
@@ -53,20 +108,11 @@ func (c *testCluster) testExportMatchesCLI(t *testing.T) {
 	b.do(click(".groups tbody tr:nth-child(1) input"))
 	b.waitForText(".tray", "10 keys selected")
 
-	downloads := t.TempDir()
-	allow := cdpbrowser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: downloads}
-	if _, err := chromedp.Call(b.ctx, cdpbrowser.SetDownloadBehavior, allow); err != nil {
-		t.Fatal(err)
-	}
-	b.do(click("button.export"))
+	b.do(click(".tray .quiet"))
+	got := b.exportCSV()
 	b.waitForText("main", "11 keys exported")
 	b.waitForText("main", "The lease of 1 key has not ended")
-	var got []byte
-	nodetest.Eventually(t, "the file is saved", func() bool {
-		got, _ = os.ReadFile(filepath.Join(downloads, "open.csv"))
-		return len(got) > 0
-	})
-	if string(got) != string(want) {
+	if got != string(want) {
 		t.Errorf("the console exports\n%s\nwant the same as onced uncertain\n%s", got, want)
 	}
 

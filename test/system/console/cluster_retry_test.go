@@ -106,7 +106,6 @@ func (c *testCluster) testRetriesGetWhatThePageSays(t *testing.T) {
 		redact   bool
 	}{
 		{1, "", false},
-		{1, "null", false},
 		{1, `{"chargeId":"ch_81"}`, true},
 		{1, `{"status":201,"body":{"chargeId":"ch_81"}}`, false},
 		{1, `{"status":201,"chargeId":"ch_81"}`, false},

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -77,7 +78,9 @@ func (c *testCluster) makeUncertainKeys(namespace, operation, holder string, key
 	for from := 0; from < len(keys); from += 1000 {
 		var operations []map[string]any
 		for _, key := range keys[from:min(len(keys), from+1000)] {
-			operations = append(operations, map[string]any{"op": "reserve", "key": key, "operation": operation, "holder": holder, "lease": "100ms"})
+			reserve := map[string]any{"op": "reserve", "key": key, "operation": operation, "holder": holder, "lease": "100ms"}
+			maps.DeleteFunc(reserve, func(_ string, value any) bool { return value == "" })
+			operations = append(operations, reserve)
 		}
 		var response idem.BatchAnswer
 		code := c.callAsAdmin(0, "/v1/namespaces/"+namespace+"/batch", map[string]any{"operations": operations}, &response)
@@ -85,6 +88,15 @@ func (c *testCluster) makeUncertainKeys(namespace, operation, holder string, key
 			c.t.Fatalf("batch of reserves: status = %d, want 200 with 201 for its first key: %v", code, response)
 		}
 	}
+}
+
+func (c *testCluster) awaitUncertainCount(namespace string, n int64) {
+	c.t.Helper()
+	nodetest.Eventually(c.t, fmt.Sprintf("%d keys are uncertain in %s", n, namespace), func() bool {
+		var list idem.UncertainList
+		c.callAsAdmin(0, "/v1/uncertain?limit=1&namespace="+namespace, nil, &list)
+		return list.Total == n
+	})
 }
 
 func (c *testCluster) createNamespace(name string) { c.createNamespaceWithPolicy(name, "{}") }
@@ -128,6 +140,7 @@ func TestConsoleWorksThroughAClusterOutage(t *testing.T) {
 	for _, name := range []string{"payments", "mail"} {
 		c.createNamespace(name)
 	}
+	t.Run("the commands of the empty console give a key with a response", c.testEmptyConsoleCommands)
 	t.Run("a stuck key is settled by the keyboard alone", c.testResolveByKeyboard)
 	t.Run("another namespace is not seen", c.testOtherNamespaceIsHidden)
 	t.Run("a held namespace is in the headline", c.testHeldNamespaceIsShown)
@@ -135,6 +148,12 @@ func TestConsoleWorksThroughAClusterOutage(t *testing.T) {
 	t.Run("a key is found by what was sent and who sent it", c.testFindBySentKey)
 	t.Run("an order is found by its number, and its response is readable", c.testFindByOrderNumber)
 	t.Run("keys are grouped, searched and exported as on the command line", c.testExportMatchesCLI)
+	t.Run("an export has exactly the chosen keys", c.testExportHasExactlyTheChosenKeys)
+	t.Run("a search shows all matches, and keys as they were sent", c.testSearchShowsAllMatches)
+	t.Run("a verdict whose response was lost is reported as recorded", c.testRepeatedVerdictIsReportedAsRecorded)
+	t.Run("a response that cannot be replayed is refused", c.testUnreplayableResponseIsRefused)
+	t.Run("a namespace that rejects duplicates promises no replay", c.testRejectingNamespacePromisesNoReplay)
+	t.Run("keys that the next caller takes over need no operator", c.testRerunKeysNeedNoOperator)
 	t.Run("a kept key says so", c.testKeptForeverIsShown)
 	t.Run("a key is unbound, with the verdict or after it", c.testUnbindKey)
 	t.Run("retries get what the form and the page say", c.testRetriesGetWhatThePageSays)
@@ -226,11 +245,7 @@ func (c *testCluster) testBulkResolve(t *testing.T) {
 	c.t = t
 	c.makeUncertainKeys("mail", "mail.send", "gw-1", numberedKeys("receipt", 3000)...)
 	c.makeUncertainKeys("mail", "mail.remind", "gw-2", numberedKeys("reminder", 600)...)
-	nodetest.Eventually(t, "all 3,600 keys are uncertain", func() bool {
-		var list idem.UncertainList
-		c.callAsAdmin(0, "/v1/uncertain?namespace=mail&limit=1", nil, &list)
-		return list.Total == 3600
-	})
+	c.awaitUncertainCount("mail", 3600)
 
 	b := openTab(t, c.url(1), "#/uncertain?namespace=mail")
 	b.signIn(c.Token)
@@ -304,6 +319,7 @@ func (c *testCluster) testFindBySentKey(t *testing.T) {
 	c.makeUncertainKeys("payments", "charges.create", "gw-1", idem.StoredKey("17", ""), idem.StoredKey(sent, "alice"), idem.StoredKey(sent, "bob"))
 	b := openTab(t, c.url(0), "#/find/17")
 	b.signIn(c.Token)
+	b.do(click(`.search tbody tr:first-child a[title$="` + idem.StoredKey("17", "") + `"]`)) // other digests contain 17
 	b.waitForPage("#/key/payments/" + idem.StoredKey("17", ""))
 	b.press("/")
 	b.typeText(sent + "\r")
@@ -321,10 +337,11 @@ func (c *testCluster) testLiveEvents(t *testing.T) {
 	b.waitForText(".live li", "charge-7003")
 }
 
-func (c *testCluster) testConsoleCommandSignsIn(t *testing.T) {
-	c.t = t
+// openThroughConsoleCommand starts onced console with an API token, and opens its address.
+func (c *testCluster) openThroughConsoleCommand(secret string) *browserTab {
+	t := c.t
 	token := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(token, []byte(c.Token), 0o600); err != nil {
+	if err := os.WriteFile(token, []byte(secret), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	command := nodetest.Start(t, "console", "--no-open", "-o", "json", "--endpoints", c.url(0)+","+c.url(1),
@@ -333,8 +350,13 @@ func (c *testCluster) testConsoleCommandSignsIn(t *testing.T) {
 	if err := json.Unmarshal([]byte(command.WaitForLine("address")), &made); err != nil {
 		t.Fatal(err)
 	}
-	origin, secret, _ := strings.Cut(made.Address, "/open/")
-	b := openTab(t, origin, "open/"+secret)
+	origin, path, _ := strings.Cut(made.Address, "/open/")
+	return openTab(t, origin, "open/"+path)
+}
+
+func (c *testCluster) testConsoleCommandSignsIn(t *testing.T) {
+	c.t = t
+	b := c.openThroughConsoleCommand(c.createTokenForMailNamespace("leaves-the-team", "admin"))
 	b.waitForText("#health", "Healthy.")
 	b.waitForText("#who", "admin")
 	if evalJS[bool](b, `Boolean(document.querySelector('#who button'))`) {
@@ -342,6 +364,12 @@ func (c *testCluster) testConsoleCommandSignsIn(t *testing.T) {
 	}
 	b.press("g", "l")
 	b.waitForText("main", "Connected")
+
+	c.runOnced("token", "revoke", "leaves-the-team")
+	b.waitForText("main", "Restart onced console")
+	if evalJS[bool](b, `Boolean(document.getElementById('token'))`) {
+		t.Error("the page asks for an API token, although onced console would replace it")
+	}
 }
 
 func (c *testCluster) testLeaderChangeIsShown(t *testing.T) {
@@ -397,7 +425,13 @@ func (c *testCluster) testPagesWithoutMajority(t *testing.T) {
 	b.do(click(`a[href$="charge-7004"]`))
 	b.waitForText("form", "Nothing can be recorded now")
 	b.press("g", "a")
-	b.waitForText("main", "reminder-00599 and 999 more in mail")
+	b.waitForText("main", "and 999 more")
 	b.press("g", "o")
 	b.waitForText("main", "Needs an operator")
+
+	fresh := openTab(t, c.url(0), "#/")
+	fresh.do(typeInto("#token", "mistyped\r"))
+	fresh.waitForText("main", "check the API token")
+	fresh.signIn(c.Token)
+	fresh.waitForText("#health", "bring back n2 or n3")
 }

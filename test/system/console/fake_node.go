@@ -234,6 +234,9 @@ func (f *fakeNode) serveStats(_ *http.Request, by idem.Identity) any {
 		if x.Redrivable {
 			spaces[x.Namespace]["redrivable"]++
 		}
+		if x.Takeover {
+			spaces[x.Namespace]["takeover"]++
+		}
 	}
 	return map[string]any{"namespaces": spaces, "held": f.held, "appliedIndex": 48213}
 }
@@ -243,6 +246,8 @@ func (f *fakeNode) serveUncertain(r *http.Request, by idem.Identity) any {
 	age, _ := idem.ParseDuration("olderThan", cmp.Or(r.FormValue("olderThan"), "1ms"), time.Millisecond, 1000*time.Hour)
 	before := formatTimestamp(time.Now().Add(-age))
 	filter := triage.Filter{Pattern: r.FormValue("pattern"), Search: r.FormValue("search")}
+	filter.WithoutOperation = strings.Contains(r.FormValue("without"), "operation")
+	filter.WithoutHolder = strings.Contains(r.FormValue("without"), "holder")
 	list := f.matchingRecords(by, func(x *record) bool {
 		return x.Status == "uncertain" && filter.Matches(&x.Record) && matchesFilter("namespace", x.Namespace) &&
 			matchesFilter("operation", x.Operation) && matchesFilter("holder", x.Holder) && x.UncertainSince <= before

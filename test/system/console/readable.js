@@ -32,5 +32,8 @@
   for (const th of document.querySelectorAll('th')) if (!th.textContent || !th.scope) faults.add('a column has no heading');
   if (document.querySelector('[tabindex]:not([tabindex="0"], [tabindex="-1"])')) faults.add('the order of the keyboard is not that of the page');
   if (document.documentElement.scrollWidth > innerWidth) faults.add('the page is wider than the window');
+  for (const el of document.querySelectorAll('nav, dialog[open], .card, .tray')) {
+    if (el.scrollWidth > el.clientWidth + 1) faults.add(`${el.tagName}.${el.className} is narrower than its content: ${el.innerText.slice(0, 40)}`);
+  }
   return [...faults];
 })()

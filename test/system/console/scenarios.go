@@ -47,6 +47,7 @@ var scenarios = map[string]func() *fakeNode{
 	"thousands":   manyUncertainKeysScenario,
 	"hostile":     hostileHTMLScenario,
 	"credentials": tokenRequiredScenario,
+	"long-names":  longNamesScenario,
 }
 
 func timestampAgo(d time.Duration) string { return formatTimestamp(time.Now().Add(-d)) }
@@ -362,6 +363,32 @@ func hostileHTMLScenario() *fakeNode {
 		auditEntry{4, x.SettledAt, hostileHTML, "payments", hostileHTML, hostileHTML, hostileHTML, hostileHTML})
 	f.publishEvent(idem.Event{Kind: "uncertain", Namespace: "payments", Key: hostileHTML, Detail: hostileHTML})
 	f.publishEvent(idem.Event{Kind: "leader", Detail: hostileHTML})
+	return f
+}
+
+// longNamespace is the namespace of longNamesScenario.
+const longNamespace = "payments_of_the_european_marketplace_production"
+
+// longNamesScenario has names as long as real ones, without places to break a line, and 20 holders of one operation.
+func longNamesScenario() *fakeNode {
+	f := tokenRequiredScenario()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.tokens["an-admin"] = idem.Identity{Name: "alice.of.the.payments.team", Role: "admin", Namespaces: []string{"*"}}
+	f.addNamespace(longNamespace)
+	for i := range 1260 {
+		sent := fmt.Sprintf("checkout_0f8fad5bd9cb469fa16570867728950e_%04d", i)
+		r := f.addRecord(longNamespace, idem.StoredKey(sent, "7"), "POST /api/v2/marketplace/subscriptions/renewals/authorizations",
+			"uncertain", time.Hour-time.Duration(i)*time.Second)
+		r.SentKey, r.Holder = sent, fmt.Sprintf("payments-gateway-7d9c6b5f4d-%02d.eu-central-1.compute.internal pid 4711 onced/v0.9.0", i%20)
+		r.history[0].Actor = r.Holder
+		if i < 3 {
+			f.audit = append(f.audit, auditEntry{4 + i, r.UncertainSince, "doubt", longNamespace, r.Key, "", "gateway_of_the_european_marketplace", "status 502"})
+		}
+	}
+	f.addRecord(longNamespace, "nightly_backup_of_the_ledger", "exec", "uncertain", time.Minute)
+	f.addNamespace("thumbnails")
+	f.addRecord("thumbnails", "resize-0001", "resize", "uncertain", time.Minute).Takeover = true
 	return f
 }
 

@@ -20,6 +20,11 @@ func click(css string) browserStep { return chromedp.Click(chromedp.CSS(css)) }
 
 func typeInto(css, text string) browserStep { return chromedp.SendKeys(chromedp.CSS(css), text) }
 
+// signInThen returns steps that begin by signing in as an admin.
+func signInThen(steps ...browserStep) []browserStep {
+	return append([]browserStep{typeInto("#token", "an-admin\r"), chromedp.WaitVisible(chromedp.CSS(`main .title`))}, steps...)
+}
+
 // screenshot is a page in a state, with the steps before the picture is taken.
 type screenshot struct {
 	name, state, page string
@@ -71,7 +76,19 @@ var screenshots = []screenshot{
 	{"token", "credentials", "#/", nil},
 	{"hostile", "hostile", "#/", nil},
 	{"hostile-key", "hostile", "#/key/payments/charge-hostile", nil},
+	{"long-overview", "long-names", "#/", signInThen()},
+	{"long-uncertain", "long-names", "#/uncertain", signInThen(click(`.groups > button`), click(`.groups tbody input`))},
+	{"long-together", "long-names", "#/uncertain", signInThen(click(`.groups tbody input`), click(`.tray button`), click(`.sheet .choice`))},
+	{"long-key", "long-names", "#/uncertain", signInThen(click(`a.row.mono`), click(`.risk`))},
+	{"long-exec", "long-names", "#/key/" + longNamespace + "/nightly_backup_of_the_ledger", signInThen(click(`.choice`), typeInto("#response", `"done"`))},
+	{"long-found", "long-names", "#/find/caller:0", signInThen()},
+	{"long-namespaces", "long-names", "#/keys", signInThen()},
+	{"long-keys", "long-names", "#/keys/" + longNamespace, signInThen()},
+	{"long-live", "long-names", "#/live", signInThen()},
+	{"long-audit", "long-names", "#/audit", signInThen(click(`td summary`))},
 }
+
+var longLists = []string{"long-uncertain", "long-together", "long-found", "long-keys"}
 
 // takeScreenshots takes all pictures, or the named ones, in both themes, for a desktop and
 // a phone.
@@ -130,7 +147,7 @@ func (s *screenshot) take(ctx context.Context, node, theme string, width int64) 
 		return nil, err
 	}
 
-	if len(s.before) > 0 && s.state == "thousands" { // the whole page would be too long
+	if len(s.before) > 0 && s.state == "thousands" || slices.Contains(longLists, s.name) { // the whole page would be too long
 		return chromedp.Run(tab, chromedp.CaptureScreenshot())
 	}
 	return chromedp.Run(tab, chromedp.FullScreenshot(100))

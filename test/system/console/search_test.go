@@ -17,7 +17,7 @@ import (
 )
 
 // TestAnUnfinishedSearchNeverSaysNotFound: the scan shows its progress, can be stopped, and goes
-// on after a stop, an error, or a node that is too old.
+// on after a stop or an error.
 func TestAnUnfinishedSearchNeverSaysNotFound(t *testing.T) {
 	t.Parallel()
 	const hangs = -1
@@ -35,8 +35,7 @@ func TestAnUnfinishedSearchNeverSaysNotFound(t *testing.T) {
 		w.Header().Set("Onced-Node", "n1")
 		w.Header().Set("Onced-Leader", "n2")
 		w.WriteHeader(status)
-		code := map[int]idem.Code{404: idem.CodeRouteNotFound, 500: idem.CodeInternal}[status]
-		_ = json.NewEncoder(w).Encode(refusal{status, code, "it went wrong"}.problem())
+		_ = json.NewEncoder(w).Encode(refusal{status, idem.CodeInternal, "it went wrong"}.problem())
 		return true
 	})
 
@@ -60,11 +59,9 @@ func TestAnUnfinishedSearchNeverSaysNotFound(t *testing.T) {
 	evalJS[bool](b, `((button) => Boolean(button.textContent === 'Stop' && button.click()))(document.querySelector('.search button'))`)
 	unfinished("The search is not complete")
 
-	for status, says := range map[int32]string{404: "its version is too old", 500: "it went wrong"} {
-		laterPages.Store(status)
-		b.do(click(".search button"))
-		unfinished(says)
-	}
+	laterPages.Store(http.StatusInternalServerError)
+	b.do(click(".search button"))
+	unfinished("it went wrong")
 
 	laterPages.Store(0)
 	b.do(click(".search button"))
@@ -130,6 +127,8 @@ func (c *testCluster) testFindByOrderNumber(t *testing.T) {
 	}
 
 	evalJS[string](b, `location.hash = '#/find/order-880077'`)
+	b.waitForText("main h1", "3 keys") // the key of that name hides no other
+	b.do(click(".search tbody tr:first-child a"))
 	b.waitForPage("#/key/orders/order-880077")
 	b.waitForText(".retry dd:first-of-type", "HTTP 200")
 	b.do(click(`main a[href$="all=1"]`))

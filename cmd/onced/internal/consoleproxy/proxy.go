@@ -51,8 +51,16 @@ type Config struct {
 	RootCause func(error) error
 }
 
+// consoleHeader tells the page that it is behind a Proxy, and whether that adds an API token. If it does,
+// signing in cannot help after a 401.
+const consoleHeader = "Onced-Console"
+
 // New returns a Proxy with a new secret.
 func New(cfg Config) *Proxy {
+	adds := "nothing"
+	if cfg.Token != "" {
+		adds = "token"
+	}
 	return &Proxy{secret: rand.Text(), nodes: &httputil.ReverseProxy{
 		Transport: &failoverTransport{base: cfg.Transport, urls: cfg.Nodes},
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -66,6 +74,10 @@ func New(cfg Config) *Proxy {
 			if cfg.Token != "" {
 				r.Out.Header.Set("Authorization", "Bearer "+cfg.Token)
 			}
+		},
+		ModifyResponse: func(res *http.Response) error {
+			res.Header.Set(consoleHeader, adds)
+			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			writeUnavailable(w, cfg.RootCause(err))
