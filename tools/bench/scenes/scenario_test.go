@@ -1,8 +1,6 @@
 package scenes
 
 import (
-	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 	"time"
