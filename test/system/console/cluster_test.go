@@ -425,7 +425,7 @@ func (c *testCluster) testPagesWithoutMajority(t *testing.T) {
 	b.do(click(`a[href$="charge-7004"]`))
 	b.waitForText("form", "Nothing can be recorded now")
 	b.press("g", "a")
-	b.waitForText("main", "and 999 more")
+	b.waitForText("main td:has(summary)", "reminder-00599 in mail")
 	b.press("g", "o")
 	b.waitForText("main", "Needs an operator")
 
