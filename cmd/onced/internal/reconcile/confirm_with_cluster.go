@@ -135,7 +135,7 @@ func (rc *reconciler) confirmSuccesses(r *uncertainRecord) *confirmation {
 	var successes []*successfulRequest
 	for i := range rc.successes {
 		s := &rc.successes[i]
-		if s.route == r.route && s.ofID == nil && s.ofKey.inLedger && !s.time.IsZero() {
+		if s.route == r.route && s.ofID == nil && s.ofKey.inLedger {
 			successes = append(successes, s)
 		}
 	}
@@ -176,14 +176,14 @@ func (rc *reconciler) checkSuccessesAround(r *uncertainRecord) (Reason, int) {
 	}
 
 	first := slices.IndexFunc(successes, func(s confirmedSuccess) bool {
-		return !s.settledAt.IsZero() && !s.settledAt.After(r.createdAt)
+		return !s.logged.IsZero() && !s.settledAt.IsZero() && !s.settledAt.After(r.createdAt)
 	})
 	if first < 0 {
 		return noSuccessBefore, 0
 	}
 	before := successes[first]
 	if !slices.ContainsFunc(successes, func(s confirmedSuccess) bool {
-		return s.createdAt.After(r.uncertainSince) &&
+		return s.createdAt.After(r.uncertainSince) && !s.logged.IsZero() &&
 			s.logged.Sub(before.logged)+logClockTolerance >= r.uncertainSince.Sub(before.settledAt)
 	}) {
 		return noSuccessAfter, 0

@@ -59,8 +59,11 @@ func (rc *reconciler) decideKeyInLedger(row *Row, r *uncertainRecord) {
 		row.Reason, row.LogLine = usedElsewhere, r.lineOnOtherRoute()
 	case similar > 0:
 		row.Reason, row.LogLine = nearRequest, similar
-	case r.unlogged && !r.hasCaller(): // the ledger's column may have other numbers, and this one by chance
-		_, row.Reason, row.LogLine = rc.confirmedSuccessesOf(r)
+	case r.route.otherCustomerLine > 0:
+		row.Reason, row.LogLine = customersDiffer, r.route.otherCustomerLine
+	case r.unlogged && !r.hasCaller(), r.sameKey != nil && r.route.sharedKeyLine > 0: // the row may match by chance
+		_, reason, line := rc.confirmedSuccessesOf(r)
+		row.Reason, row.LogLine = reason, cmp.Or(line, row.LogLine)
 	}
 	if row.Reason == "" {
 		row.Verdict, row.Response, row.Reason = "committed", found.response, inLedger

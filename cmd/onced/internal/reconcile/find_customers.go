@@ -115,6 +115,9 @@ func (rc *reconciler) findUnexplainedRow(r *uncertainRecord) (Reason, int) {
 		if !mayBeOwn && (row.isUncertain || rc.cluster.findRecord(r, row.name).isCommitted()) {
 			continue
 		}
+		if !mayBeOwn && rc.cluster.err != nil {
+			return clusterUnread, row.line
+		}
 		if unquoteKey(row.name.key()) == r.sameKey.key {
 			return matchesNoRecord, row.line
 		}

@@ -5,7 +5,15 @@ import (
 	"testing"
 )
 
+// removeCustomersFromLog also removes the replays, which could no longer be told from other customers' successes.
 func (o *outageInputTables) removeCustomersFromLog() {
+	succeeded := map[[3]string]bool{}
+	o.log = slices.DeleteFunc(o.log, func(row []string) bool {
+		request := [3]string(row[1:4])
+		isReplay := succeeded[request] && row[4] == "201"
+		succeeded[request] = succeeded[request] || row[4] == "201"
+		return isReplay
+	})
 	for _, row := range o.log {
 		row[1] = ""
 	}
@@ -49,6 +57,7 @@ func TestTheDigestFindsTheCustomerThatTheLogLacks(t *testing.T) {
 			o.logRequest("alice", key, "POST /refunds", "500")
 			o.addLedgerRow("alice", key)
 		}, reasonList(usedElsewhere)},
+		{"the ledger lacks one of two successes with a key", func(o *outageInputTables) { o.logSuccess("bob", "c", payments) }, reasonList(missesSuccesses)},
 		{"no caller rule", func(o *outageInputTables) { o.records[0].Key = key; o.addLedgerRow("alice", key) }, reasonList(inLedger)},
 		{"no caller rule, and two customers", func(o *outageInputTables) {
 			o.records[0].Key = key
@@ -106,4 +115,21 @@ func TestAKeyAloneShowsNoSuccessIfCustomersShareKeys(t *testing.T) {
 
 	o.addLedgerRow("carol", "2")
 	reconcileAndAssertReasons(t, o.inputWithTimesAndCluster(0), notInLedger)
+}
+
+func TestALedgerWithOtherCustomerNumbersCommitsNothing(t *testing.T) {
+	o := &outageInputTables{}
+	o.addSuccessToLogAndLedger("1", "order-a", payments)
+	o.addSuccessToLogAndLedger("2", "order-a", payments)
+	o.addSuccessToLogAndLedger("1", "order-b", payments)
+	o.addUncertainKey("2", "order-b", payments)
+	o.addSuccessToLogAndLedger("1", "order-c", payments)
+	for _, row := range o.ledger { // customer 1 is account 2
+		row[0] = map[string]string{"1": "2", "2": "3"}[row[0]]
+	}
+	reconcileAndAssertReasons(t, o.inputWithTimesAndCluster(0), customersDiffer)
+	o.removeCustomersFromLog()
+	reconcileAndAssertReasons(t, o.inputWithTimesAndCluster(0), usedAgain)
+	o.log = slices.Delete(o.log, 2, 3)
+	reconcileAndAssertReasons(t, o.inputWithTimesAndCluster(0), notInCluster)
 }

@@ -19,6 +19,9 @@ func (rc *reconciler) matchRecordsToRequests() {
 		default:
 			r.mismatch = r.matchLoggedRequest(logged)
 		}
+		if r.mismatch == "" {
+			r.route.hasUncertainKeys, r.route.hasCallerRule = true, r.route.hasCallerRule || r.hasCaller()
+		}
 	}
 	rc.groupRecordsWithoutCustomer()
 }
@@ -79,7 +82,6 @@ func (rc *reconciler) matchUnloggedRecord(r *uncertainRecord) Reason {
 		return routeNotInLog
 	}
 	r.name, r.route, r.unlogged = newCustomerAndKey("", key), route, true
-	route.hasUncertainKeys = true
 	return ""
 }
 

@@ -19,11 +19,19 @@ type uncertainKeyFindings struct {
 
 func (rc *reconciler) readLedger() error {
 	searches := rc.newNearMatchSearches()
+	for _, s := range rc.successes {
+		if s.route.hasUncertainKeys && !s.ofKey.withoutCustomer {
+			rc.isKeyOfUnloggedRow[s.name.key()] = false
+		}
+	}
 	states := newLedgerStateReader(rc.StateColumn, rc.Done)
 	err := outcomefile.ReadLedger(rc.Ledger, func(effect outcomefile.Effect) error {
 		row, owners := rc.matchLedgerRow(effect)
 		for _, search := range searches {
 			search.addLedgerRow(row)
+		}
+		if _, isOfSuccess := rc.isKeyOfUnloggedRow[effect.Key]; isOfSuccess && !row.isLogged && !row.isUncertain {
+			rc.isKeyOfUnloggedRow[effect.Key] = true
 		}
 		done := states.readRowState(effect, row.isUncertain)
 		if row.isUncertain && rc.StateColumn != NoStateColumn {
@@ -81,7 +89,9 @@ func (rc *reconciler) matchLedgerRow(effect outcomefile.Effect) (row ledgerRow, 
 		group.others++
 	}
 	if requests := rc.requestsByKey[newCustomerAndKey("", effect.Key)]; requests != nil {
-		requests.severalCustomers = requests.severalCustomers || requests.inLedger && requests.ledgerCustomer != effect.Customer
+		if !requests.inLedger || requests.ledgerCustomer != effect.Customer {
+			requests.ledgerCustomers++
+		}
 		requests.inLedger, requests.ledgerCustomer = true, effect.Customer
 		row.isKeyLogged = requests.accepted.line > 0
 	}

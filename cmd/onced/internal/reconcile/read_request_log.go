@@ -28,7 +28,9 @@ type loggedRequestsOfKey struct {
 
 	// Requests without a customer may be those of several, so any row with their key counts as theirs,
 	// unless that row belongs to an uncertain record.
-	withoutCustomer, severalCustomers bool
+	withoutCustomer bool
+	ledgerCustomers int // how often the customer changes in those rows, from 1
+	successes       int // counted by checkLedgerCoverage
 
 	// The first request that was not refused, and the first such request on another route.
 	// Each may have an effect of its own.

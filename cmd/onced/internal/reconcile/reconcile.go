@@ -98,6 +98,10 @@ type reconciler struct {
 	logHasTimes   bool
 	states        []StateCount
 
+	// isKeyOfUnloggedRow says for the key of each success whether the ledger has it under a customer
+	// for whom the log does not.
+	isKeyOfUnloggedRow map[string]bool
+
 	withoutCustomer  map[string]*sameKey // by the key without quotes
 	routeOfOperation map[string]*routeLedgerCoverage
 	cluster          clusterReader
@@ -112,9 +116,10 @@ func Run(in Input) (*Result, error) {
 		requestsByKey: map[customerAndKey]*loggedRequestsOfKey{},
 		routes:        map[string]*routeLedgerCoverage{},
 
-		withoutCustomer:  map[string]*sameKey{},
-		routeOfOperation: map[string]*routeLedgerCoverage{},
-		confirmations:    map[guardedRoute]*confirmation{},
+		isKeyOfUnloggedRow: map[string]bool{},
+		withoutCustomer:    map[string]*sameKey{},
+		routeOfOperation:   map[string]*routeLedgerCoverage{},
+		confirmations:      map[guardedRoute]*confirmation{},
 		cluster: clusterReader{
 			Cluster: in.Cluster, records: map[namespaceAndKey]*storedRecord{}, sentKeys: map[string]map[string]string{},
 		},

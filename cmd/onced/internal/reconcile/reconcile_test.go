@@ -284,6 +284,11 @@ func TestNotAppliedNeedsALedgerThatIsCompleteForTheRoute(t *testing.T) {
 		{"both begin late", func(o *outageInputTables) { o.log, o.ledger = o.log[1:], o.ledger[1:] }, reasonList(noSuccessBefore)},
 		{"both end early", func(o *outageInputTables) { o.log, o.ledger = o.log[:2], o.ledger[:1] }, reasonList(noSuccessAfter)},
 		{"only a replay follows", func(o *outageInputTables) { o.log[2][2], o.ledger = "b", o.ledger[:1] }, reasonList(noSuccessAfter)},
+		{"each request is logged at its start too", func(o *outageInputTables) {
+			for _, line := range []int{2, 1, 0} {
+				o.log = slices.Insert(o.log, line, append(slices.Clone(o.log[line][:4]), ""))
+			}
+		}, reasonList(notInLedger)},
 		{"an earlier attempt", func(o *outageInputTables) {
 			o.log = slices.Insert(o.log, 0, []string{"first", "alice", "order-0001", payments, "500"})
 		}, reasonList(noSuccessBefore)},

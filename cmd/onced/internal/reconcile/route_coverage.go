@@ -11,7 +11,7 @@ import (
 // routeLedgerCoverage is the evidence that the ledger covers one route for the time of its uncertain keys.
 type routeLedgerCoverage struct {
 	name                                  string
-	hasUncertainKeys                      bool
+	hasUncertainKeys, hasCallerRule       bool
 	firstUncertainLine, lastUncertainLine int // lines of the log; 0 if it has none of those keys
 
 	firstMiss             int // the line of a success that the ledger lacks
@@ -20,6 +20,10 @@ type routeLedgerCoverage struct {
 	// sharedKeyLine is the line of a success without a customer whose key the ledger has for several. On
 	// such a route, a key alone does not show that the ledger has a request.
 	sharedKeyLine int
+
+	// otherCustomerLine is the line of a success that the ledger lacks, and whose key it has under another
+	// customer. If the tables number their customers differently, a row that matches may be anybody's.
+	otherCustomerLine int
 
 	// borrowedKeyLine is the line of a success whose key had already succeeded on another route, as when
 	// a refund has the key of its payment. A row of the ledger then says nothing about this route.
@@ -61,7 +65,7 @@ func (r *routeLedgerCoverage) extendUncertainLineRange(first, last int) {
 	if r.firstUncertainLine == 0 || first < r.firstUncertainLine {
 		r.firstUncertainLine = first
 	}
-	r.lastUncertainLine, r.hasUncertainKeys = max(r.lastUncertainLine, last), true
+	r.lastUncertainLine = max(r.lastUncertainLine, last)
 }
 
 // checkLedgerCoverage looks up each successful request in the ledger, and returns those that it
@@ -69,7 +73,7 @@ func (r *routeLedgerCoverage) extendUncertainLineRange(first, last int) {
 // request has succeeded.
 func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 	for _, s := range rc.successes {
-		if s.ofKey.severalCustomers && s.route.sharedKeyLine == 0 {
+		if s.ofKey.ledgerCustomers > 1 && s.route.sharedKeyLine == 0 {
 			s.route.sharedKeyLine = s.line
 		}
 	}
@@ -77,6 +81,7 @@ func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 	for _, s := range rc.successes {
 		if s.ofID == nil {
 			s.ofKey.otherSuccess = s.line
+			s.ofKey.successes++
 		}
 
 		r := s.route
@@ -94,11 +99,13 @@ func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 			if r.firstMiss == 0 {
 				r.firstMiss = s.line
 			}
-		case s.line != s.ofKey.firstLine: // a replay says nothing about when the effect was
+			if rc.isKeyOfUnloggedRow[s.name.key()] && r.otherCustomerLine == 0 {
+				r.otherCustomerLine = s.line
+			}
 		case s.ofKey.withoutCustomer && r.sharedKeyLine > 0:
 		case s.line < r.firstUncertainLine:
 			r.seenBefore = true
-		case s.line > r.lastUncertainLine:
+		case s.ofKey.firstLine > r.lastUncertainLine: // a replay is later than its effect
 			r.seenAfter = true
 		}
 	}
@@ -106,10 +113,13 @@ func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 }
 
 // isInLedger reports whether the ledger has the effect of a success. Another customer's row with
-// the same key is not that of an uncertain request.
+// the same key is not that effect, so each success without a customer needs a row of its own.
 func (s *successfulRequest) isInLedger() bool {
-	if s.ofID == nil || len(s.ofID.records) == 0 {
-		return s.ofKey.inLedger
+	switch {
+	case s.ofID != nil && len(s.ofID.records) > 0:
+		return slices.ContainsFunc(s.ofID.records, func(r *uncertainRecord) bool { return r.found.line > 0 })
+	case s.ofKey.withoutCustomer && s.route.hasCallerRule && s.ofKey.successes > s.ofKey.ledgerCustomers:
+		return false
 	}
-	return slices.ContainsFunc(s.ofID.records, func(r *uncertainRecord) bool { return r.found.line > 0 })
+	return s.ofKey.inLedger
 }

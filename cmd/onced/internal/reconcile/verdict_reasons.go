@@ -28,6 +28,7 @@ const (
 	nearRequest     Reason = "the ledger's row may belong to a request with a similar key or customer"
 	otherCustomer   Reason = "the ledger has the key under another customer"
 	matchesNoRecord Reason = "the ledger has the key under a customer that matches no record: customers may be spelt otherwise"
+	customersDiffer Reason = "the ledger has a success of this route under another customer: give both tables the same customers"
 	keyless         Reason = "the ledger has a row without a key that may be this one"
 	severalRows     Reason = "the ledger has several different rows for it"
 	usedAgain       Reason = "another request has succeeded with this key"
