@@ -157,7 +157,7 @@ func (a *app) resolveBatch(ctx context.Context, client *apiClient, keys []keyWit
 	for i := range keys {
 		key := &keys[i]
 		operations[i] = batchOperation{"resolve", *key.verdict}
-		operations[i].AllAttempts = key.verdict.AllAttempts && key.hasEffectID // older nodes refuse the member
+		operations[i].AllAttempts = key.verdict.AllAttempts && key.hasEffectID // the member needs feature level 3
 		operations[i].Key, operations[i].Token, operations[i].ExpectedVersion = &key.Key, &key.Token, &key.Version
 	}
 	body, err := marshalBody(map[string]any{"operations": operations})
