@@ -25,6 +25,7 @@ type lineReader struct {
 	rest         []byte // taken from in, and not yet read
 	lines        int    // line ends that were read
 	rowBytesLeft int    // bytes that the current row may still take
+	withinLine   bool   // in has returned only a part of its current line
 }
 
 func newLineReader(r io.Reader) (*lineReader, error) {
@@ -54,7 +55,7 @@ func isWorkbookOrArchive(head []byte) bool {
 
 func (r *lineReader) Read(p []byte) (n int, err error) {
 	if len(r.rest) == 0 {
-		if r.rest, err = r.in.ReadSlice('\n'); len(r.rest) == 0 {
+		if r.rest, err = r.readToLineEnd(); len(r.rest) == 0 {
 			return 0, err
 		}
 	}
@@ -67,11 +68,22 @@ func (r *lineReader) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
+// readToLineEnd returns the rest of a line, or as much as the buffer holds. A line loses the byte order
+// mark that joining two files leaves at its start, which would silently change its first cell.
+func (r *lineReader) readToLineEnd() ([]byte, error) {
+	part, err := r.in.ReadSlice('\n')
+	if !r.withinLine {
+		part = bytes.TrimLeft(part, "\ufeff")
+	}
+	r.withinLine = errors.Is(err, bufio.ErrBufferFull)
+	return part, err
+}
+
 // peekLine begins a row, and returns its first line. At errLongRow that is only the beginning.
 func (r *lineReader) peekLine() ([]byte, error) {
 	r.rowBytesLeft, r.rest = maxRowBytes, slices.Clip(r.rest) // it may lie in the buffer of r.in
 	for !bytes.HasSuffix(r.rest, []byte("\n")) && len(r.rest) <= maxRowBytes {
-		part, err := r.in.ReadSlice('\n')
+		part, err := r.readToLineEnd()
 		r.rest = append(r.rest, part...)
 		if errors.Is(err, io.EOF) && len(r.rest) > 0 {
 			break

@@ -1,6 +1,7 @@
 package outcomefile
 
 import (
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -22,6 +23,27 @@ func TestADamagedLedgerIsRefusedAndNoKeyIsChanged(t *testing.T) {
 		err := ReadLedger(strings.NewReader(saved), func(e Effect) error { keys = append(keys, e.Key); return nil })
 		if err == nil || !strings.Contains(err.Error(), cause) || slices.ContainsFunc(keys, func(k string) bool { return k != key }) {
 			t.Errorf("got the keys %q and %v, want no other key than %s, and an error with %q", slices.Compact(keys), err, key, cause)
+		}
+	}
+}
+
+func TestJoinedFilesLoseTheMarksBetweenThem(t *testing.T) {
+	for _, joined := range []string{
+		"\ufeffcaller,key,verdict\r\nalice,order-0001,committed\r\n\ufeffbob,order-0002,committed\r\n\ufeff",
+		"\ufeffcaller,key,verdict\nalice,order-0001,committed\n\ufeff\ufeff\"bob\",order-0002,committed",
+		"\ufeff" + `{"caller":"alice","key":"order-0001","verdict":"committed"}` + "\n\ufeff" + `{"caller":"bob","key":"order-0002","verdict":"committed"}`,
+	} {
+		next, err := Open(strings.NewReader(joined))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{"alice", "bob"} {
+			if row, err := next(); err != nil || row.Caller != want {
+				t.Errorf("row of %q has the caller %q, %v; want %q", joined, row.Caller, err, want)
+			}
+		}
+		if _, err := next(); err != io.EOF {
+			t.Errorf("after the rows of %q: error = %v, want io.EOF", joined, err)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func (t *tableReader) nextRow() (Row, error) {
 
 // isRepeatedHeader reports whether a line repeats the header, as in files that were concatenated.
 func (t *tableReader) isRepeatedHeader(line string) bool {
-	return strings.TrimPrefix(line, "\ufeff") == t.header
+	return line == t.header
 }
 
 // splitUnquotedLine returns the cells of a line, unless one of them is quoted.

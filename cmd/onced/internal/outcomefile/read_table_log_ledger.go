@@ -85,7 +85,7 @@ func (t *tableReader) cellsAreHeader(cells []string) bool {
 	}
 	var columns []string
 	for _, cell := range cells {
-		columns = append(columns, normalizeColumnName(strings.TrimPrefix(cell, "\ufeff")))
+		columns = append(columns, normalizeColumnName(cell))
 	}
 	return len(t.missingColumns(columns)) == 0
 }
