@@ -64,6 +64,9 @@ function report(records, { resolved, earlier, refused }, verdict, policies) {
 const readPolicies = async (records) => new Map(await Promise.all([...new Set(records.map((r) => r.namespace))]
   .map(async (name) => [name, (await local(space(name))).policy])));
 
+// Several customers and namespaces may use the same key.
+const sampleKey = (r) => h('li', h('span.mono', r.sentKey || r.key), h('span.dim', ` in ${r.namespace}`, r.correlationId && `, request ${r.correlationId}`));
+
 // settleTogether opens the form. It calls done when something may have changed.
 export function settleTogether(records, done) {
   let sending = false;
@@ -104,7 +107,7 @@ export function settleTogether(records, done) {
     h('div.title', h('h2', { id: 'together' }, `Resolve ${plural(records.length, 'key')} together`), close),
     h('p.dim', 'All these keys get the same verdict and reason. Check every key first:',
       ' with a wrong verdict, its work runs twice or never.'),
-    h('p.sample', records.slice(0, 5).map((r, i) => [i > 0 && ', ', h('span.mono', r.sentKey || r.key)]), others > 0 && ` and ${count(others)} more`),
+    h('ul.plain.sample', records.slice(0, 5).map(sampleKey), others > 0 && h('li.dim', `and ${count(others)} more`)),
     place);
   const load = () => readPolicies(records).then((policies) => {
     put(place, verdictForm(records, send(policies), policies));

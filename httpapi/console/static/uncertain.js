@@ -5,7 +5,7 @@ import { age, clock, count, h, now, plural, put, table } from './dom.js';
 import { exportButton } from './export.js';
 import { chip, choice, entry, more, problem, reread } from './parts.js';
 import { settleTogether } from './together.js';
-import { allUncertain, uncertain as forPeople } from './watch.js';
+import { allUncertain, namespaces, uncertain as forPeople } from './watch.js';
 import { rowLink, to } from './words.js';
 
 let sheet; // the form; it survives when the page is redrawn
@@ -17,15 +17,21 @@ const mostGroups = 12;
 const mostGrouped = 10_000; // keys that a node counts
 const waits = [['', 'any time'], ['10m', '10 minutes'], ['1h', 'an hour'], ['24h', 'a day']];
 
+const withUncertainKeys = () => namespaces().filter(([, n]) => n.uncertain > 0).map(([name]) => name);
 const idOf = (r) => `${r.namespace}/${r.key}`;
 
-// selection has the selected keys as they were then, by id. Keys that became uncertain later are not in it,
-// because nobody has looked at them. It outlasts a visit to another page, but not a change of the filter.
-const selection = new Map();
-let selectedUnder = '';
-const idsByGroup = new Map(); // of the groups that have been read
+// A selection has the selected keys as they were then, by id. Keys that became uncertain later are not in it,
+// because nobody has looked at them. It outlasts a visit to another page. Each filter gets a new one, so that
+// a tick on the former page, which stays in view while the next one loads, cannot select a hidden key.
+let latest = null;
 const groupName = (g) => JSON.stringify([g.namespace, g.pattern, g.holder, g.count, g.newest]);
-news.addEventListener('stranger', () => selection.clear());
+news.addEventListener('stranger', () => { latest = null; });
+
+function selectionUnder(filter) {
+  const under = JSON.stringify(filter);
+  if (latest?.under !== under) latest = { under, selection: new Map(), idsByGroup: new Map() }; // of the groups that have been read
+  return latest;
+}
 
 // readAll reads the keys that a filter selects, oldest first, up to those that became uncertain at newest.
 async function readAll(filter, newest) {
@@ -41,9 +47,7 @@ async function readAll(filter, newest) {
 }
 
 // restoreSelection keeps the selected keys that have not changed.
-async function restoreSelection(filter) {
-  if (selectedUnder !== JSON.stringify(filter)) selection.clear();
-  selectedUnder = JSON.stringify(filter);
+async function restoreSelection(filter, { selection, idsByGroup }) {
   if (!selection.size) return idsByGroup.clear();
   const earlier = [...selection];
   const newest = earlier.map(([, r]) => r.uncertainSince).sort().at(-1);
@@ -84,17 +88,16 @@ function groupRow(group, filter, onchange) {
 const waitsFor = (r) => (r.redrivable ? ['a retry, until ', clock(r.redriveUntil)] : h('span.hot', 'an operator'));
 
 const row = (r, select) => h('tr',
-  check(`Select ${r.sentKey || r.key}`, {
-    'data-id': idOf(r), checked: selection.has(idOf(r)), onchange: (e) => select([r], e.target.checked),
-  }),
-  h('td', rowLink(r), r.correlationId && h('div.dim.mono', r.correlationId)),
+  check(`Select ${r.sentKey || r.key}`, { 'data-id': idOf(r), onchange: (e) => select([r], e.target.checked) }),
+  h('td', rowLink(r), r.correlationId && h('div.dim.mono', r.correlationId), h('div.dim.narrow', r.namespace)),
   h('td', age(r.uncertainSince, 'since')), h('td', r.takeover ? 'the next caller' : waitsFor(r)), h('td.wide', r.namespace),
   h('td.wide.name', r.operation || '–', r.doubtReason && h('div.dim', r.doubtReason)), h('td.wide', r.holder || '–'), h('td.num.wide', count(r.attempt)));
 
 export default async function uncertain(parts, query) {
   const filter = Object.fromEntries(['namespace', 'operation', 'pattern', 'holder', 'without', 'olderThan', 'search'].map((name) => [name, query.get(name) ?? '']));
   const readAt = new Date(now()).toISOString();
-  const [first] = await Promise.all([firstPage(filter), restoreSelection(filter)]);
+  const { selection, idsByGroup } = selectionUnder(filter);
+  const [first] = await Promise.all([firstPage(filter), restoreSelection(filter, { selection, idsByGroup })]);
   const patterns = first.patterns ?? [];
   // The total is that of the namespaces. With other filters, the groups are counted.
   const narrow = Boolean(filter.operation || filter.pattern || filter.holder || filter.without || filter.olderThan || filter.search);
@@ -113,10 +116,14 @@ export default async function uncertain(parts, query) {
 
   const exports = exportButton(filter, () => new Set(selection.keys()), exported);
 
+  let pendingReads = 0; // of selectAll; until they end, the selection is not what the operator has chosen
+
   const drawSelection = () => {
     const { size } = selection;
     const whole = size >= total && size > 0;
-    for (const box of rows.querySelectorAll('input')) box.checked = selection.has(box.dataset.id);
+    const busy = pendingReads > 0;
+    for (const box of rows.querySelectorAll('input')) Object.assign(box, { checked: selection.has(box.dataset.id), disabled: busy });
+    tray.inert = exports.inert = busy;
     groups.querySelectorAll('input').forEach((box, i) => {
       if (box.disabled) return; // its keys are being read
       const ids = idsByGroup.get(groupName(patterns[i])) ?? [];
@@ -141,6 +148,8 @@ export default async function uncertain(parts, query) {
   const selectAll = async (control, on, of, until, group) => {
     put(faults);
     control.disabled = true;
+    pendingReads += 1;
+    drawSelection();
     let records = [];
     try {
       records = (await readAll(of, until)).slice(0, group?.count);
@@ -149,6 +158,7 @@ export default async function uncertain(parts, query) {
       put(faults, problem(e));
     }
     control.disabled = false;
+    pendingReads -= 1;
     if (page.isConnected) select(records, on);
   };
   const toggle = (g) => ({ target }) => selectAll(target, target.checked, groupFilter(g, filter), g.newest, g);
@@ -156,6 +166,7 @@ export default async function uncertain(parts, query) {
   const add = (page) => {
     rows.append(...page.records.map((r) => row(r, select)));
     shown.textContent = `${count(rows.children.length)} of ${count(total)} shown`;
+    drawSelection();
     return page.nextCursor;
   };
 
@@ -179,7 +190,7 @@ export default async function uncertain(parts, query) {
     ], rows),
     more(add(first), async (cursor) => add(await read('uncertain', { ...filter, limit: atOnce, cursor }))));
   const none = () => h('section.card', h('p', narrow || filter.namespace
-    ? `No uncertain keys match. Without the filters, there are ${count(allUncertain())}.`
+    ? `No uncertain keys match. Without the filters, there are ${count(allUncertain())}.${filter.search && ' This filter needs the whole key or request id.'}`
     : 'No key is uncertain.'));
 
   const reload = () => reread(page);
@@ -190,7 +201,7 @@ export default async function uncertain(parts, query) {
     e.preventDefault();
     go({ search: e.target.elements.search.value });
   };
-  const names = [...new Set([...first.namespaces.map((n) => n.name), filter.namespace])].filter(Boolean).sort();
+  const names = [...new Set([...withUncertainKeys(), ...first.namespaces.map((n) => n.name), filter.namespace])].filter(Boolean).sort();
   const page = h('div.stack', stale,
     h('div.tools',
       choice('Namespace', filter.namespace, [['', 'all'], ...names], (namespace) => go({ namespace })),

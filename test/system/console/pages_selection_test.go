@@ -3,6 +3,7 @@ package main
 import (
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -89,6 +90,46 @@ func TestTypedTextAndTicksStay(t *testing.T) {
 	b.open("#/uncertain?namespace=orders")
 	if !evalJS[bool](b, `document.querySelector('.tray').hidden`) {
 		t.Error("keys that the filter hides are still selected")
+	}
+}
+
+func TestSlowListSelectsNothingUnseen(t *testing.T) {
+	t.Parallel()
+	var slow sync.RWMutex
+	_, node := startInterceptedNode(t, "healthy", func(_ http.ResponseWriter, r *http.Request) bool {
+		if strings.HasSuffix(r.URL.Path, "/uncertain") {
+			slow.RLock()
+			defer slow.RUnlock()
+		}
+		return false
+	})
+	b := openTab(t, node, "#/uncertain?namespace=payments")
+	b.do(chromedp.EmulateViewport(1440, 1400), click("input[data-id]"))
+	b.waitForText(".tray", "1 key selected")
+	whileSlow := func(act func()) {
+		slow.Lock()
+		defer slow.Unlock()
+		act()
+	}
+
+	whileSlow(func() {
+		b.do(click("button.all"))
+		if !evalJS[bool](b, `document.querySelector('.tray').inert && document.querySelector('button.all + button').inert &&
+			!document.querySelector('input[data-id]:enabled')`) {
+			t.Error("the selection can be used or changed while its keys are still being read")
+		}
+	})
+	b.waitUntil(`!document.querySelector('.tray').inert && !document.querySelector('input[data-id]:not(:checked)')`)
+
+	whileSlow(func() {
+		evalJS[bool](b, `void addEventListener('hashchange', () => { window.hasLeft = true; }) ?? true`)
+		evalJS[string](b, `location.hash = '#/uncertain?namespace=orders'`)
+		b.waitUntil(`window.hasLeft`)
+		evalJS[bool](b, `[1, 2].map(() => document.querySelector('input[data-id]').click()).length > 0`)
+	})
+	b.waitForPage("#/uncertain?namespace=orders")
+	if !evalJS[bool](b, `document.querySelector('.tray').hidden && document.querySelector('option[value=payments]') !== null`) {
+		t.Error("a tick on the former page has selected a key that the filter hides, or the menu lacks the former namespace")
 	}
 }
 
