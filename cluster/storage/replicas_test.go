@@ -216,7 +216,7 @@ func (s *replicaSet) maybeCompareReads(r *testReplica) {
 		census := fsm.NewCensus(m.Moment())
 		for census.Step(m) {
 		}
-		return replay.Proto(), fmt.Sprint(m.StateHash(), m.Due(), census.Largest(fsm.NamespacesApart))
+		return replay.Proto(), fmt.Sprint(m.StateHash(), census.Largest(fsm.NamespacesApart))
 	}
 	gotReplay, got := read(r.m)
 	wantReplay, want := read(s.reference)

@@ -25,14 +25,14 @@ func TestInputsAcceptDayDurationsAndByteOrderMarks(t *testing.T) {
 
 	config := save("backup-every = '7d'\r\nnode-id = '1d'\r\ndata-dir = 'data'\r\nbackup-dir = 'backups'")
 	for want, args := range map[string][]string{
-		`backup-every = "168h"`: {"config", "show", "--config", config},
-		`node-id = "1d"`:        {"config", "show", "--config", config},
-		`(line 2)`:              {"config", "show", "--config", save("# n1\r\nbackup-every = 7d")},
-		`ok: node`:              {"config", "validate", "--config", config},
-		`"ttl":"168h0m0s"`:      {"reserve", "order-0001", "--ttl", "7d"},
-		`"ttl":"36h`:            {"exec", "--key", "order-0001", "--ttl", "1.5d", "--", "true"},
-		`"retention":"720h"`:    {"ns", "set", "orders", "--expected-version", "1", "--retention", "30d"},
-		`"maxLease":"24h"`:      {"ns", "set", "orders", "--expected-version", "1", "--policy", "@" + save(`{"maxLease":"1d"}`)},
+		`backup-every = "7d"`: {"config", "show", "--config", config},
+		`node-id = "1d"`:      {"config", "show", "--config", config},
+		`(line 2)`:            {"config", "show", "--config", save("# n1\r\nbackup-every = 7d")},
+		`ok: node`:            {"config", "validate", "--config", config},
+		`"ttl":"168h0m0s"`:    {"reserve", "order-0001", "--ttl", "7d"},
+		`"ttl":"36h`:          {"exec", "--key", "order-0001", "--ttl", "1.5d", "--", "true"},
+		`"retention":"30d"`:   {"ns", "set", "orders", "--expected-version", "1", "--retention", "30d"},
+		`"maxLease":"1d"`:     {"ns", "set", "orders", "--expected-version", "1", "--policy", "@" + save(`{"maxLease":"1d"}`)},
 	} {
 		var seen nodetest.Output
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

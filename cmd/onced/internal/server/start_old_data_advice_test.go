@@ -22,7 +22,7 @@ func TestRecoveryAdviceForOldData(t *testing.T) {
 
 	three := []cluster.Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
 	running := func(id, clusterID string) cluster.Standing {
-		return cluster.Standing{NodeID: id, ClusterID: clusterID, Started: true, Members: three}
+		return cluster.Standing{NodeID: id, ClusterID: clusterID, Started: true, Members: three, Progress: 100}
 	}
 	at := func(id string, progress uint64) cluster.Standing {
 		s := running(id, "c0ffee")
