@@ -47,6 +47,19 @@ func TestPagesUpgradeRealHostsAndGoBack(t *testing.T) {
 	s.do("go back with the last release's onced install", func() { s.goBack(upgradePage, "Go back to 0.9.0") })
 }
 
+func TestPageUpgradesRealHostsWithAShortStop(t *testing.T) {
+	s := deploySite(t, lastRelease)
+
+	s.do("stop all nodes, and start them in this version", func() {
+		s.checkOut(thisVersion)
+		s.asAdmin("for i in 1 2 3; do scp bin/onced 10.0.0.$i:; done")
+		s.follow(upgradePage, "From an older release")
+		s.awaitAsAdmin("onced upgrade finish")
+		s.follow(upgradePage, "Upgrade a gateway")
+		s.wantAllToRunTheAdminsBinary()
+	})
+}
+
 func (s *site) upgrade() {
 	s.checkOut(thisVersion)
 	s.asAdmin("rm -f before-upgrade.onced")
