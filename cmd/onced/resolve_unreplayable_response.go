@@ -11,7 +11,6 @@ import (
 
 	"github.com/onced/onced/cmd/onced/internal/execchild"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/apicall"
 )
 
 // httpOperation matches the operation that a gateway or middleware gives to a request.
@@ -85,16 +84,12 @@ func (a *app) refuseUnreplayableResponseForKey(
 	if verdict.Response == nil {
 		return nil
 	}
-	r, err := client.do(ctx, a, "GET", namespaceAPIPath(subject.namespace, "records", subject.key), nil, 0)
-	if refusal, ok := errors.AsType[*apicall.Refusal](err); ok && refusal.Problem.Code == idem.CodeNotFound {
-		return nil
-	}
+	record, err := client.fetchRecordIfExists(ctx, a, subject.namespace, subject.key)
 	if err != nil {
 		return a.explainCallError(err, subject, client.out)
 	}
-	var record idem.Record
-	if err := unmarshalResponse(r, &record); err != nil || record.Status != "uncertain" && record.Status != "released" {
-		return err
+	if record == nil || record.Status != "uncertain" && record.Status != "released" {
+		return nil
 	}
-	return a.refuseUnreplayableResponse(ctx, client, subject, verdict, []idem.Record{record})
+	return a.refuseUnreplayableResponse(ctx, client, subject, verdict, []idem.Record{*record})
 }

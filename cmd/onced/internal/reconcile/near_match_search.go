@@ -8,7 +8,7 @@ import (
 )
 
 // nearMatchSearch finds rows of the ledger that could be the effect of an uncertain key, although
-// they do not match it exactly. Each map but truncated starts with a zero for every spelling of the
+// they do not match it exactly. Each map of lines but truncated starts with a zero for every spelling of the
 // uncertain keys, which becomes the first line that has that spelling. So a row costs the same
 // however many keys resemble it.
 //
