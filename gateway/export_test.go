@@ -57,3 +57,6 @@ func (g *Guard) ExpectTimeout(of func(*guardTimeouts)) (done func()) {
 	g.timeouts.Store(changed)
 	return func() { g.timeouts.Store(newGuardTimeouts()) }
 }
+
+// AddPendingCommit counts as the commit of an early response that holds so many bytes, and never ends.
+func (g *Guard) AddPendingCommit(bytes int64) { g.pendingCommits.tryAdd(bytes) }

@@ -469,6 +469,17 @@ tests:
         eval_time: 1h
         exp_samples: [{labels: '{alertname="OncedNoMajority",job="one"}', value: 1}]
 
+  - name: a gateway responds early, and later its commits are overdue
+    interval: 15s
+    input_series:
+      - {series: 'onced_gateway_unrecorded_outcomes{job="shop",instance="g"}', values: '3x400'}
+      - {series: 'onced_gateway_overdue_outcomes{job="shop",instance="g"}', values: '0x200 3x200'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="OncedGatewayUnrecorded"}', eval_time: 30m, exp_samples: []}
+      - expr: 'count by (instance) (ALERTS{alertname="OncedGatewayUnrecorded",alertstate="firing"})'
+        eval_time: 1h
+        exp_samples: [{labels: '{instance="g"}', value: 1}]
+
   - name: one gateway ends, and then the other
     interval: 15s
     input_series:

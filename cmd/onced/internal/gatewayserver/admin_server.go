@@ -93,12 +93,19 @@ func newAdminServer() *adminServer {
 	return a
 }
 
-// newUnrecordedOutcomesGauge reports the outcomes that c keeps until the cluster accepts them.
-func newUnrecordedOutcomesGauge(c *client.Client) prometheus.Collector {
-	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "onced_gateway_unrecorded_outcomes",
-		Help: "Outcomes that the cluster has not accepted yet. They are lost if the gateway stops.",
-	}, func() float64 { return float64(c.Unrecorded()) })
+// newUnrecordedOutcomesGauges reports the outcomes that guard and its client keep until the cluster accepts them.
+// A busy route with respond-early always has some, so an alert needs those that are overdue.
+func newUnrecordedOutcomesGauges(guard *gateway.Guard, c *client.Client) []prometheus.Collector {
+	return []prometheus.Collector{
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "onced_gateway_unrecorded_outcomes",
+			Help: "Outcomes that the cluster has not accepted yet, including those of early responses. They are lost if the gateway dies.",
+		}, func() float64 { return float64(guard.Unrecorded()) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "onced_gateway_overdue_outcomes",
+			Help: "The unrecorded outcomes that the cluster has refused, or has not accepted within 30 s. They are lost if the gateway stops.",
+		}, func() float64 { return float64(c.Unrecorded()) }),
+	}
 }
 
 // upstreamHealthCollector reports whether each upstream instance of the current rules is up.

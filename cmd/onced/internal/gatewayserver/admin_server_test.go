@@ -140,13 +140,17 @@ func TestAdmin_ExportsRouteAndUpstreamMetrics(t *testing.T) {
 func TestAdmin_GaugeCountsUnrecordedOutcomes(t *testing.T) {
 	cluster := oncedtest.New(t)
 	c, registry := cluster.Client(client.WithSettleTimeout(time.Millisecond)), prometheus.NewRegistry()
-	registry.MustRegister(newUnrecordedOutcomesGauge(c))
+	guard, err := gateway.New(gateway.Config{Client: c})
+	if err != nil {
+		t.Fatal(err)
+	}
+	registry.MustRegister(newUnrecordedOutcomesGauges(guard, c)...)
 	client.Do(t.Context(), c, client.Call{Key: "order-0001", Operation: "pay", Request: 1}, func(context.Context, client.Attempt) (int, error) {
 		cluster.SetDown(true)
 		return 1, nil
 	})
-	if got, err := registry.Gather(); err != nil || got[0].Metric[0].Gauge.GetValue() != 1 {
-		t.Errorf("gauge of unrecorded outcomes while the cluster is down = %v, %v; want 1", got, err)
+	if got, err := registry.Gather(); err != nil || got[0].Metric[0].Gauge.GetValue() != 1 || got[1].Metric[0].Gauge.GetValue() != 1 {
+		t.Errorf("gauges of overdue and of unrecorded outcomes while the cluster is down = %v, %v; want 1 in each", got, err)
 	}
 	cluster.SetDown(false)
 }

@@ -168,6 +168,9 @@ func (f *gatewayFile) buildRules(text []byte) (rules []gateway.Rule, lines []int
 		f.top.applyToRule(&rule)
 		routes[i].applyToRule(&rule)
 		rule.MethodsInherited = routes[i]["methods"] == nil
+		if routes[i]["respond-early"] == nil && (f.presetForRoute(routes[i]) != "" || rule.RedriveFor != 0) {
+			rule.RespondEarly = false // it was meant for the routes that can have it
+		}
 		rules = append(rules, rule)
 		line := 1
 		if i < len(headers) {

@@ -45,6 +45,8 @@ func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule
 	case rule.ActionHeader && f.presetForRoute(route) != "": // the rule cannot tell that trading-webhook has made it
 		return errors.New("action-header: a preset settles keys in its own way, so remove preset. " +
 			`To clear a preset that the route inherits from above the routes, a flag or a variable, write in the route: preset = ""`)
+	case rule.RespondEarly && f.presetForRoute(route) != "":
+		return errors.New("respond-early: a route with a preset responds only after it has recorded the outcome, so remove respond-early")
 	case (sender == nil || sender.Unverified) && route["secret-file"] != nil:
 		return errNoSender
 	case sender == nil:
