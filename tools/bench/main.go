@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/tools/bench/delay"
 	"github.com/onced/onced/tools/bench/distance"
+	"github.com/onced/onced/tools/bench/early"
 	"github.com/onced/onced/tools/bench/host"
 	"github.com/onced/onced/tools/bench/overview"
 	"github.com/onced/onced/tools/bench/peers"
@@ -33,6 +34,7 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             and the runtimes of scripts/require-runtimes.sh.
   distance  latency beside etcd, with 0.3 to 40 ms between the nodes and slow syncs; 8 minutes.
             It needs strace, and keeps its data in /dev/shm. --against adds a third system.
+  early     the time that a gateway adds with and without respond-early, beside etcd; 3 minutes
   responses large responses over long links, and beside small operations; 4 minutes
   steady    three nodes that remove as many records as they add; 4 minutes
   processor one node's processor time for a record's whole life, at 1,000 a second; 4 minutes
@@ -82,6 +84,9 @@ func run(args []string) error {
 	if slices.Equal(args, []string{delay.SyncProbeCommand}) {
 		return delay.PrintSyncTime()
 	}
+	if len(args) > 3 && args[0] == early.EtcdProxyCommand {
+		return early.ServeEtcdProxy(args[1:])
+	}
 
 	o, parts, err := parseArguments(args)
 	if err != nil {
@@ -106,6 +111,7 @@ func run(args []string) error {
 
 	err = errors.Join(peers.Run(ctx, o.ForPackage("peers"), parts), scale.Run(ctx, o.ForPackage("scale"), parts),
 		scenes.Run(ctx, o.ForPackage("scenes"), parts), distance.Run(ctx, o.ForPackage("distance"), parts),
+		early.Run(ctx, o.ForPackage("early"), parts),
 		responses.Run(ctx, o.ForPackage("responses"), parts))
 	if o.Summary != "" {
 		err = errors.Join(err, sizing.Write(o.Root()), overview.Write(o.Root()))
@@ -134,7 +140,7 @@ func parseArguments(args []string) (o setup.Options, parts []string, err error) 
 	if o.Only != nil {
 		named = o.Only
 	}
-	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{distance.Part, responses.Part, "sizing"})
+	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{distance.Part, early.Part, responses.Part, "sizing"})
 	for _, name := range named {
 		switch {
 		case partGroups[name] != nil:

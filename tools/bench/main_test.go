@@ -55,6 +55,7 @@ func TestBenchmarkPagesHaveAllTablesUnedited(t *testing.T) {
 		"../../docs/reference/benchmarks.md": {"summary"},
 		"peers/README.md":                    append(peers.Parts(), "machine"),
 		"distance/README.md":                 {distance.Part},
+		"early/README.md":                    {"early"},
 		"responses/README.md":                {"responses"},
 		"scale/README.md":                    {"steady", "processor", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "life"},
 		"scenes/README.md": slices.Concat(scenes.FleetParts(),
