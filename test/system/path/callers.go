@@ -162,7 +162,7 @@ func (c *callers) recordResponse(o *order, resp response, began time.Time) {
 	if c.clusterDown && resp.paid() && !resp.Recorded {
 		o.Held = true
 	}
-	if resp.Recorded && !resp.Replayed {
+	if resp.Early || resp.Recorded && !resp.Replayed {
 		c.longestOutage, c.lastRun = max(c.longestOutage, now.Sub(c.lastRun)), now
 		if began.After(c.lastServed[o.Route]) {
 			c.lastServed[o.Route] = began

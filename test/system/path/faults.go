@@ -28,6 +28,8 @@ var injectorsByKind = map[string]func(faultInjection, context.Context) (proof st
 	"replace": faultInjection.replaceNode,
 	"upgrade": faultInjection.upgrade,
 	"finish":  faultInjection.finishUpgrade,
+
+	killWhileRecordingFault.kind: faultInjection.killWhileRecording,
 }
 
 // injectFault runs a fault while its victim is being called, and waits until all is well again.

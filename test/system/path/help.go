@@ -26,6 +26,8 @@ Faults come one after the other, while calls are in flight. Each comes at least 
   isolate  a guard or the leader is cut from the nodes, but not from callers or the broker
   hangup   the callers break off all calls
   replace  the leader is killed, removed, and added with an empty disk
+  kill-recording  with --respond-early: a gateway is killed between an early response and
+           its commit, which is lost
 
 Between the first faults, the nodes, the gateways and the packages of both middlewares are
 upgraded from the last release, one by one. Once in the run all nodes are down (--outage),

@@ -27,6 +27,8 @@ type options struct {
 	faults    []fault
 	comparing bool
 
+	respondEarly bool
+
 	self, source     string // this program, and the root of the repository
 	binary, release  string // release is a folder of scripts/released.sh
 	ormPython        string
@@ -44,6 +46,7 @@ func parseOptions(mode string, args []string) (o options, err error) {
 	} else {
 		flags.DurationVar(&o.length, "for", 2*time.Minute, "inject faults for at least this long")
 		flags.DurationVar(&o.outage, "outage", 70*time.Second, "how long all nodes are down, once in the run; 0 leaves that out")
+		flags.BoolVar(&o.respondEarly, "respond-early", false, "give the gateways that setting, and add the fault kill-recording")
 	}
 	flags.IntVar(&o.rounds, "rounds", 1, "inject each fault at least so often, however long that takes")
 	flags.IntVar(&o.rate, "rate", 30, "new orders a second")
@@ -96,7 +99,12 @@ func parseOptions(mode string, args []string) (o options, err error) {
 		}
 	}
 
-	if o.faults, err = chooseFaults(faultCatalogue(o.guards), o.faultList); err != nil {
+	catalogue := faultCatalogue(o.guards)
+	if o.respondEarly {
+		o.command += " --respond-early"
+		catalogue = append(catalogue, killWhileRecordingFault)
+	}
+	if o.faults, err = chooseFaults(catalogue, o.faultList); err != nil {
 		return o, err
 	}
 	if o.self, err = os.Executable(); err != nil {

@@ -107,6 +107,7 @@ type partition struct {
 	one, other *partitionSide // other is nil for everybody
 	reset      bool
 	held       atomic.Int64 // bytes
+	drops      atomic.Bool  // what it holds is never delivered
 	healed     chan struct{}
 }
 
@@ -126,7 +127,7 @@ func (p *partition) waitToPass(c connection, n int, isResponse bool) bool {
 	if p.one.serves(c) && p.other.opened(c) || p.other.serves(c) && p.one.opened(c) {
 		p.held.Add(int64(n))
 		<-p.healed
-		return !p.reset
+		return !p.reset && !p.drops.Load()
 	}
 	return true
 }

@@ -144,6 +144,7 @@ func (o *oncedSystem) addGateways(env []string) error {
 	for range 2 {
 		p, admin := o.addProgram("gateway", 1), o.nextAddress()
 		p.env, p.ready = env, httpReadyCheck(plainHTTP, "http://"+admin+"/readyz")
+		p.respondsEarly = o.respondEarly
 		p.args = []string{
 			o.binary, "gateway", "--config", "gateway.toml", "--listen", p.links[0].back, "--admin-listen", admin,
 			"--endpoints", strings.Join(o.urls("https://", "node"), ","), "--ca-file", o.plan.CAFile,

@@ -105,6 +105,7 @@ type response struct {
 	Receipt  string `json:",omitempty"`
 	Replayed bool   `json:",omitempty"`
 	Recorded bool   `json:",omitempty"` // the guard says that it has kept the response
+	Early    bool   `json:",omitempty"` // the guard says that it is still recording the response
 	TooLarge bool   `json:",omitempty"` // a 409 that says that the order is paid, in place of a response that was too large to store
 	BadBody  string `json:",omitempty"` // describes a body that does not belong to the receipt
 	Final    bool   `json:"-"`          // a retry would not help
@@ -131,6 +132,7 @@ func (o *order) parseResponse(status int, h http.Header, body []byte) response {
 	if resp.paid() {
 		want := strings.Repeat(resp.Receipt, o.Copies)
 		resp.Final, resp.Recorded = true, resp.Replayed || h.Get("Onced-Outcome") == "committed"
+		resp.Early = h.Get("Onced-Outcome") == "recording"
 		if string(body) != want {
 			resp.BadBody = fmt.Sprintf("%d bytes: %.60q", len(body), body)
 		}

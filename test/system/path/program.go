@@ -34,6 +34,8 @@ type program struct {
 	runsRelease bool         // it runs the release
 	calls       atomic.Int64 // writes that its links have passed to it, without readiness checks
 
+	respondsEarly bool // a gateway, once it no longer runs the release
+
 	*localcluster.Process
 }
 
@@ -72,6 +74,8 @@ func (p *program) launchCommand() *exec.Cmd {
 		cmd.Args = slices.Concat(cmd.Args, []string{"--on-omitted", "refuse"})
 	} else if p.runsRelease {
 		cmd.Env = append(cmd.Env, "ON_OMITTED=refuse")
+	} else if p.respondsEarly {
+		cmd.Args = slices.Concat(cmd.Args, []string{"--respond-early"})
 	}
 	return cmd
 }

@@ -32,6 +32,9 @@ func runAndReport(
 	if routes := routesWithoutReplay(o.guards, res.orders); err == nil && len(routes) > 0 {
 		err = fmt.Errorf("no duplicate got a replay on %v", routes)
 	}
+	if o.respondEarly && err == nil {
+		err = o.checkEarlyResponsesTookPart(res.orders)
+	}
 	if len(res.idle) > 0 {
 		err = errors.Join(err, fmt.Errorf("the ledger has no line of %v", res.idle))
 	}
@@ -46,6 +49,9 @@ func runAndReport(
 		for _, why := range j.found[kind][:min(5, len(j.found[kind]))] {
 			fmt.Printf("%s: %s\n", kind, why)
 		}
+	}
+	if early, uncommitted := countEarlyResponses(res.orders); o.respondEarly {
+		figures += fmt.Sprintf(" early=%d earlylisted=%d", early, uncommitted)
 	}
 	figures += fmt.Sprintf(" listed=%d held=%d toolarge=%d seconds=%.0f", j.listed, j.held, j.tooLarge, res.took.Seconds())
 	if err != nil {
@@ -80,6 +86,9 @@ func runWithOnced(ctx context.Context, o options) error {
 	res, err := runAndReport(ctx, o, "path", newOnced, judgement.passed)
 	if err != nil || o.document == "" {
 		return err
+	}
+	if o.respondEarly {
+		return o.writeRespondEarlyTable(res)
 	}
 	of := func(paths ...string) judgement { return judgeOrders(res.orders, res.ledger, paths...) }
 	j := of(plainPath, redrivenPath, txPath)

@@ -7,7 +7,7 @@ import (
 )
 
 func TestFaultRoundIsSeededAndHasEveryFault(t *testing.T) {
-	all, old := faultCatalogue(allGuards), []string{"node1", "node2", "node3", "gateway1", "python1"}
+	all, old := append(faultCatalogue(allGuards), killWhileRecordingFault), []string{"node1", "node2", "node3", "gateway1", "python1"}
 	of := func(seed uint64) []fault { return scheduleRound(rand.New(rand.NewPCG(seed, 0)), all, old) }
 	for seed := range uint64(20) {
 		faults := of(seed)
