@@ -70,12 +70,8 @@ func (p *proxy) start(ctx context.Context, dir, service string) (err error) {
 	return err
 }
 
-// stopAndCheckLeader returns an error if the proxy may have called a follower, which takes longer.
-func (p *proxy) stopAndCheckLeader(ctx context.Context) error {
-	p.process.Kill()
+// hasLeaderChanged reports whether the proxy may have called a follower, which takes longer.
+func (p *proxy) hasLeaderChanged(ctx context.Context) (bool, error) {
 	status, err := p.cluster.Status(ctx)
-	if err == nil && status.Term != p.first.Term {
-		return fmt.Errorf("the leader of %s has changed", p.system)
-	}
-	return err
+	return status.Term != p.first.Term, err
 }

@@ -13,11 +13,20 @@ type result struct {
 	roundTrip                       time.Duration
 	measuredRoundTrip, measuredSync time.Duration
 	versions                        string
-	routes                          []*route // waiting and early, of onced and then of etcd
+	routes                          []*route
+	warnings                        string
 }
 
-// comparisons are the indexes of the routes whose latencies are divided.
-var comparisons = [][2]int{{1, 0}, {3, 2}, {0, 2}, {1, 3}}
+// The indexes of result.routes.
+const (
+	oncedWaiting = iota
+	oncedEarly
+	etcdWaiting
+	etcdEarly
+)
+
+// comparisons are the routes whose latencies are divided.
+var comparisons = [][2]int{{oncedEarly, oncedWaiting}, {etcdEarly, etcdWaiting}, {oncedWaiting, etcdWaiting}, {oncedEarly, etcdEarly}}
 
 func (res result) name() string { return fmt.Sprintf("%g ms apart", milliseconds(res.roundTrip)) }
 
@@ -45,7 +54,9 @@ func formatTables(results []result) string {
 	figures := table.New("scenario", "measured round trip, ms:", "measured sync, ms:", "route",
 		"added time: p50, ms:", "p99, ms:", "early responses, %:")
 	ratios := table.New("scenario", "route", "against", "p50:", "p99:")
+	warnings := ""
 	for _, res := range results {
+		warnings += res.warnings
 		for _, r := range res.routes {
 			all := slices.Concat(r.turns...)
 			figures.Add(res.name(), milliseconds(res.measuredRoundTrip), milliseconds(res.measuredSync), r.name(),
@@ -57,5 +68,5 @@ func formatTables(results []result) string {
 			ratios.Add(res.name(), r.name(), other.name(), r.formatRatio(other, 0.5), r.formatRatio(other, 0.99))
 		}
 	}
-	return figures.String() + "\n" + ratios.String()
+	return figures.String() + "\n" + ratios.String() + warnings
 }

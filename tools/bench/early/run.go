@@ -64,11 +64,11 @@ func measureAndPublish(ctx context.Context, o setup.Options) (err error) {
 
 	head := fmt.Sprintf("Measured %s at `%s`: %s. Systems: %s. Rounds: %d, of %v for each route.\n\n",
 		time.Now().UTC().Format(time.DateOnly), o.Commit, o.Machine, results[0].versions, o.Rounds, o.For)
-	if err := o.Publish(Part, head+formatTables(results), true); err != nil || o.Rounds < 2 {
+	res := results[0]
+	if err := o.Publish(Part, head+formatTables(results), true); err != nil || o.Rounds < 2 || res.warnings != "" {
 		return err
 	}
-	res := results[0]
-	for _, pair := range [][2]int{{1, 0}, {1, 3}} {
+	for _, pair := range [][2]int{{oncedEarly, oncedWaiting}, {oncedEarly, etcdEarly}} {
 		r, other := res.routes[pair[0]], res.routes[pair[1]]
 		figure := fmt.Sprintf("Time that a gateway adds with `respond-early`, nodes %s: p50 / p99 against %s", res.name(), other.name())
 		if err := o.PublishHeadline(figure, r.formatRatio(other, 0.5)+" / "+r.formatRatio(other, 0.99), "responding-early"); err != nil {
@@ -116,20 +116,34 @@ func measureScenario(ctx context.Context, o setup.Options, roundTrip time.Durati
 	server := httptest.NewServer(shop)
 	defer server.Close()
 	defer callers.CloseIdleConnections()
-	for _, p := range []*proxy{
+	proxies := []*proxy{
 		{system: "onced", cluster: ours, program: o.Onced, arguments: gatewayArguments},
 		{system: "etcd", cluster: etcd, program: "/proc/self/exe", arguments: etcdProxyArguments},
-	} {
+	}
+	for _, p := range proxies {
 		if err := p.start(ctx, dir, server.URL); err != nil {
 			return res, fmt.Errorf("%s: %w", p.system, err)
 		}
-		defer func() { err = errors.Join(err, p.stopAndCheckLeader(ctx)) }()
+		defer p.process.Kill()
 		for _, path := range []string{waitingPath, earlyPath} {
 			res.routes = append(res.routes,
 				&route{system: p.system, isEarly: path == earlyPath, url: "http://" + p.address + path, service: shop, callers: callers})
 		}
 	}
-	return res, measureAlternately(ctx, o, res.routes)
+
+	if err := measureAlternately(ctx, o, res.routes); err != nil {
+		return res, err
+	}
+	for _, p := range proxies {
+		changed, err := p.hasLeaderChanged(ctx)
+		if err != nil {
+			return res, err
+		}
+		if changed {
+			res.warnings += fmt.Sprintf("\n**%s: the leader of %s has changed**, so its proxy may have called a follower.\n", res.name(), p.system)
+		}
+	}
+	return res, nil
 }
 
 // measureAlternately warms the routes up, and then gives each one turn in each round, with the same arrivals.
