@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -45,7 +46,7 @@ func TestRespondEarly_FreesTheConnectionAndDelaysTheStop(t *testing.T) {
 	cluster, resumed := oncedtest.New(t), make(chan struct{})
 	node := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/commit") {
-			<-resumed
+			nodetest.Receive(t, resumed)
 		}
 		cluster.ServeHTTP(w, r)
 	})
