@@ -26,60 +26,24 @@ const MaxDepth = 64
 func Canonical(v jsontext.Value) ([]byte, *Error) { return canonicalizeJSON("JSON", v) }
 
 func canonicalizeJSON(field string, v jsontext.Value) ([]byte, *Error) {
-	if form, ok := appendCanonicalIfPlain(make([]byte, 0, len(v)), v); ok {
+	if form, ok := appendCanonicalIfPlain(nil, v); ok {
 		return form, nil
 	}
 	return canonicalizeWithLibrary(field, v)
 }
 
-// canonicalizeWithLibrary uses the JSON library. Its result defines the form; that of
+// canonicalizeWithLibrary uses the JSON library, which is slow. It defines the form and the errors; the form of
 // appendCanonicalIfPlain never differs from it.
 func canonicalizeWithLibrary(field string, v jsontext.Value) ([]byte, *Error) {
-	if hasBadNumberOrDepth(v) {
-		if err := findJSONError(field, v, true); err != nil {
-			return nil, err
-		}
+	if err := findJSONError(field, v, true); err != nil {
+		return nil, err
 	}
 	out := jsontext.Value(bytes.Clone(v))
 	if err := out.Canonicalize(jsontext.CanonicalizeRawInts(false)); err != nil {
-		if err := findJSONError(field, v, true); err != nil {
-			return nil, err
-		}
 		return nil, jsonSyntaxError(field, err)
 	}
 	return out, nil
 }
-
-// hasBadNumberOrDepth reports whether v has a number or a depth that Canonical refuses. The
-// result is exact for well-formed JSON. For other input it has no meaning, because the
-// library refuses that anyway.
-func hasBadNumberOrDepth(v []byte) bool {
-	depth := 0
-	for i := 0; i < len(v); i++ {
-		switch c := v[i]; {
-		case c == '"':
-			i = skipJSONString(v, i)
-		case c == '{' || c == '[':
-			if depth++; depth > MaxDepth {
-				return true
-			}
-		case c == '}' || c == ']':
-			depth--
-		case c == '-' || c >= '0' && c <= '9':
-			end := i + 1
-			for end < len(v) && numberBytes[v[end]] {
-				end++
-			}
-			if whyNumberHasNoCanonicalForm(v[i:end]) != "" {
-				return true
-			}
-			i = end - 1
-		}
-	}
-	return false
-}
-
-var numberBytes = newByteSet("0123456789+-.eE")
 
 // skipJSONString returns the index of the quote that closes the string that starts at i.
 func skipJSONString(v []byte, i int) int {
