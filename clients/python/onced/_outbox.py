@@ -87,8 +87,7 @@ class Outbox:
     def keep(self, op: str, body: dict[str, Any], result: Result, generation: int, retry_after: float) -> bool:
         """Queues an outcome to be sent again. Returns False if the queue is full."""
         now = time.monotonic()
-        fields = {name: Verbatim(json_bytes(value)) if name == "response" and not isinstance(value, Verbatim) else value
-                  for name, value in result.members.items()}
+        fields = {name: Verbatim(json_bytes(value)) if name == "response" else value for name, value in result.members.items()}
         outcome = _UnrecordedOutcome(op, body, fields, generation, now, now + retry_after)
         self.forget(*outcome.key_and_fencing_token)
         with self._get_lock_resetting_after_fork():

@@ -38,8 +38,7 @@ _TEXT_PARSERS: Dict[str, Callable[[str], Any]] = {
 def encode_spaced_base64(data: bytes) -> str:
     """Encodes bytes as text that does not look like a secret, so that redaction does not
     change it."""
-    text = base64.b64encode(data).decode()
-    return " ".join(text[i:i + 12] for i in range(0, len(text), 12))
+    return base64.b64encode(data, wrapcol=12).replace(b"\n", b" ").decode()
 
 
 def decode_spaced_base64(text: str) -> bytes:
