@@ -1,16 +1,19 @@
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
 import { sortPairsByName, utf8Length } from "./bytes.js";
 import { MAX_DEPTH, canonical } from "./canonical.js";
+/** Returns the offset after the string that begins at `start`. */
+function endOfString(text, start) {
+    let end = start + 1;
+    while (end < text.length && text[end] !== '"')
+        end += text[end] === "\\" ? 2 : 1;
+    return end + 1;
+}
 /** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
 function* tokenizeJson(text) {
     const start = /["{}[\]]|[\w.+-]+/g;
     for (let found = start.exec(text); found; found = start.exec(text)) {
-        if (found[0] === '"') {
-            let end = found.index + 1;
-            while (end < text.length && text[end] !== '"')
-                end += text[end] === "\\" ? 2 : 1;
-            start.lastIndex = end + 1;
-        }
+        if (found[0] === '"')
+            start.lastIndex = endOfString(text, found.index);
         yield [text.slice(found.index, start.lastIndex), found.index];
     }
 }
@@ -53,33 +56,74 @@ export function rawJsonArrayItems(text) {
 /** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
 export function canonicalizeJsonText(text) {
     JSON.parse(text);
-    const rest = tokenizeJson(text), nextToken = () => rest.next().value[0];
-    function canonicalizeNextJsonValue(token, depth) {
-        if (token !== "[" && token !== "{")
-            return /^[-\d]/.test(token) ? canonicalNumber(token) : canonical(JSON.parse(token));
+    if (!text.isWellFormed())
+        throw new TypeError("it has half of a surrogate pair, which is no text");
+    return new Canonicalizer(text).readValue(0);
+}
+const NUMBER_OR_LITERAL = /[\w.+-]+/y;
+/** Reads well-formed JSON, and returns each value in its canonical form. Only strings with escapes are decoded. */
+class Canonicalizer {
+    constructor(text) {
+        this.text = text;
+        this.at = 0;
+    }
+    readValue(depth) {
+        const first = this.skipToToken();
+        if (first === '"')
+            return canonicalString(this.readQuoted());
+        if (first !== "[" && first !== "{")
+            return first >= "a" ? this.readWord() : canonicalNumber(this.readWord());
         if (depth === MAX_DEPTH)
             throw new TypeError(`it nests deeper than ${MAX_DEPTH} levels`);
-        if (token === "[") {
-            const items = [];
-            for (let item = nextToken(); item !== "]"; item = nextToken())
-                items.push(canonicalizeNextJsonValue(item, depth + 1));
-            return `[${items.join()}]`;
-        }
-        const members = new Map();
-        for (let quoted = nextToken(); quoted !== "}"; quoted = nextToken()) {
-            const name = JSON.parse(quoted);
-            if (members.has(name))
-                throw new TypeError(`it has the field ${quoted} twice`);
-            members.set(name, canonicalizeNextJsonValue(nextToken(), depth + 1));
-        }
-        return `{${sortPairsByName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;
+        this.at++;
+        const form = first === "[" ? `[${this.readItems(depth + 1)}]` : `{${this.readMembers(depth + 1)}}`;
+        this.at++;
+        return form;
     }
-    return canonicalizeNextJsonValue(nextToken(), 0);
+    readItems(depth) {
+        const items = [];
+        while (this.skipToToken() !== "]")
+            items.push(this.readValue(depth));
+        return items.join();
+    }
+    readMembers(depth) {
+        const members = [];
+        while (this.skipToToken() !== "}") {
+            const quoted = this.readQuoted(), name = quoted.includes("\\") ? JSON.parse(quoted) : quoted.slice(1, -1);
+            members.push([name, `${canonicalString(quoted)}:${this.readValue(depth)}`]);
+        }
+        let form = "", previous;
+        for (const [name, member] of sortPairsByName(members)) {
+            if (name === previous)
+                throw new TypeError(`it has the field ${JSON.stringify(name)} twice`);
+            form += form ? `,${member}` : member;
+            previous = name;
+        }
+        return form;
+    }
+    /** Skips white space, commas and colons, and returns the next character. */
+    skipToToken() {
+        let code = this.text.charCodeAt(this.at);
+        while (code <= 0x20 || code === 0x2c || code === 0x3a)
+            code = this.text.charCodeAt(++this.at);
+        return this.text[this.at];
+    }
+    readQuoted() {
+        return this.text.slice(this.at, (this.at = endOfString(this.text, this.at)));
+    }
+    readWord() {
+        NUMBER_OR_LITERAL.lastIndex = this.at;
+        NUMBER_OR_LITERAL.test(this.text);
+        return this.text.slice(this.at, (this.at = NUMBER_OR_LITERAL.lastIndex));
+    }
 }
+const canonicalString = (quoted) => (quoted.includes("\\") ? canonical(JSON.parse(quoted)) : quoted);
 export const extractSignificantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 /** Integers keep their digits. Other numbers must not have the form of a different one. */
 function canonicalNumber(token) {
     const value = Number(token), form = canonical(value);
+    if (token.length <= 15 && Math.abs(value) >= 2 ** -1022)
+        return form; // a float keeps any 15 digits
     if (/^-?\d+$/.test(token))
         return value === 0 ? "0" : token;
     const digits = extractSignificantDigits(token);

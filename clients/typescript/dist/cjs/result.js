@@ -25,16 +25,14 @@ async function finished(value) {
             items.push(item);
         value = items;
     }
-    const found = new Set([value]);
+    const found = new Set([value]), note = (inner) => typeof inner === "object" && found.add(inner);
     for (const item of found) {
-        let inside = [];
         if (Array.isArray(item) || item instanceof Map || item instanceof Set)
-            inside = item.values();
+            for (const inner of item.values())
+                note(inner);
         else if ((0, tags_js_1.isNonArrayObject)(item) && (0, tags_js_1.isPlainObject)(item))
-            inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
-        for (const inner of inside)
-            if (typeof inner === "object")
-                found.add(inner);
+            for (const name of Object.getOwnPropertyNames(item))
+                note(Object.getOwnPropertyDescriptor(item, name)?.value);
     }
     const promises = [...found].filter((item) => (0, tags_js_1.builtinClassName)(item) === "Promise");
     for (const end of promises.length ? await Promise.allSettled(promises) : []) {
@@ -162,17 +160,20 @@ class ResultEncoder {
         return tags_js_1.TYPED_ARRAYS.includes(kind) ? (0, tags_js_1.withTypeTag)("list", Array.from(value, encodeItem), kind) : undefined;
     }
     encodeObject(value, depth, exact) {
-        const members = Object.entries(value).map(([name, item]) => ({ name, ...this.encode(item, name, depth + 1, exact) }));
-        const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.checkText(member.name), member.json]));
+        const json = {}, first = {};
+        for (const [name, item] of Object.entries(value)) {
+            const member = this.encode(item, name, depth + 1, exact);
+            if (member.json !== undefined)
+                addMember(json, this.checkText(name), member.json);
+            if (member.first !== undefined)
+                addMember(first, name, member.first);
+        }
         const hidden = (0, tags_js_1.hasStateHiddenFromJson)(value) || (exact && hasInheritedFields(value));
         if (hidden)
             this.noteLoss(`a ${(0, tags_js_1.className)(value)} with content that JSON does not show`);
         else if (exact && !(0, tags_js_1.isPlainObject)(value))
             this.warnOfPlainReplay(value);
-        return {
-            json: "$onced" in json ? (0, tags_js_1.withTypeTag)("object", json) : json,
-            first: hidden ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
-        };
+        return { json: "$onced" in json ? (0, tags_js_1.withTypeTag)("object", json) : json, first: hidden ? value : first };
     }
     noteLoss(what, remedy = "return plain data, or give the object a toJSON method") {
         this.losesContent = true;
@@ -182,6 +183,13 @@ class ResultEncoder {
     warnOfPlainReplay(value) {
         this.warn(`the result has a ${(0, tags_js_1.className)(value)}, which a retry gets in its JSON form, without its class: return plain data`);
     }
+}
+/** An assignment is much faster, but would reach the setter of `__proto__`, or fail at a frozen prototype. */
+function addMember(object, name, value) {
+    if (name in Object.prototype)
+        Object.defineProperty(object, name, { value, writable: true, enumerable: true, configurable: true });
+    else
+        object[name] = value;
 }
 function hasInheritedFields(value) {
     for (const name in value)
