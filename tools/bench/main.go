@@ -32,6 +32,7 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
   peers     these parts, in 20 minutes: %s
             They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql and nginx,
             and the runtimes of scripts/require-runtimes.sh.
+  documents processor time of the clients and the gateway for large JSON; it needs --against
   distance  latency beside etcd, with 0.3 to 40 ms between the nodes and slow syncs; 8 minutes.
             It needs strace, and keeps its data in /dev/shm. --against adds a third system.
   early     the time that a gateway adds with and without respond-early, beside etcd; 3 minutes
@@ -140,7 +141,7 @@ func parseArguments(args []string) (o setup.Options, parts []string, err error) 
 	if o.Only != nil {
 		named = o.Only
 	}
-	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{distance.Part, early.Part, responses.Part, "sizing"})
+	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{peers.DocumentsPart, distance.Part, early.Part, responses.Part, "sizing"})
 	for _, name := range named {
 		switch {
 		case partGroups[name] != nil:

@@ -5,7 +5,7 @@ import { createInterface } from "node:readline";
 
 const { onced } = await import(`${process.env.CLIENT_TREE}/clients/typescript/dist/index.js`);
 
-/** @type {{guard?: "onced" | "powertools", redis?: string, callers: number, replayed: number, padding: string}} */
+/** @type {{guard?: "onced" | "powertools", redis?: string, callers: number, replayed: number, padding: string, document: string}} */
 const job = JSON.parse(process.argv[2]);
 /** @type {string[]} */
 const runs = [];
@@ -23,8 +23,10 @@ function work(key) {
 
 /** @returns {Guard} */
 function byOnced() {
-  const client = onced();
-  return { guarded: (key) => client.once({ key }, () => work(key)), close: () => client.idle() };
+  const client = onced(), request = JSON.parse(job.document || "null");
+  /** @type {Guard["guarded"]} */
+  const withDocument = async (key) => (await client.once({ key, request }, () => [work(key), request]))[0];
+  return { guarded: request ? withDocument : (key) => client.once({ key }, () => work(key)), close: () => client.idle() };
 }
 
 /** @returns {Promise<Guard>} */

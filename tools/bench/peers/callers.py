@@ -16,6 +16,7 @@ from typing import Any, Callable
 from onced import AsyncOnced, Onced
 
 job = json.loads(sys.argv[1])
+document = json.loads(job["document"] or "null")
 runs: list[str] = []
 
 
@@ -30,6 +31,10 @@ def work(key: str) -> str:
 
 async def async_work(key: str) -> str:
     return work(key)
+
+
+async def work_on_document(key: str, order: object) -> list[object]:
+    return [work(key), order]
 
 
 def by_powertools() -> Callable[[str], Any]:
@@ -61,14 +66,16 @@ def by_redis() -> Callable[[str], Awaitable[Any]]:
 
 blocks = job["guard"] == "powertools" or job["guard"] == "onced" and (job["threads"] or job["callers"] == 1)
 guard: Callable[[str], Any]
-if job["guard"] == "onced":
+if document:
+    guard = AsyncOnced().once(key="{key}")(work_on_document)
+elif job["guard"] == "onced":
     guard = Onced().once(key="{key}")(work) if blocks else AsyncOnced().once(key="{key}")(async_work)
 else:
     guard = by_powertools() if blocks else by_redis()
 
 
 async def call(key: str) -> None:
-    got = guard(key) if blocks else await guard(key)
+    got = (await guard(key, document))[0] if document else guard(key) if blocks else await guard(key)
     if got != key + job["padding"]:
         sys.exit(f"a wrong answer for {key}: {got!r}")
 

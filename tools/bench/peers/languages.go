@@ -23,6 +23,7 @@ type scriptJob struct {
 	Threads  bool   `json:"threads"`  // each caller is a thread
 	Replayed int    `json:"replayed"` // keys for each caller; 0: every key is fresh
 	Padding  string `json:"padding"`  // follows the key in a response
+	Document string `json:"document"` // JSON; if there is one, each request and each result has it
 }
 
 func (l *languageClient) start(ctx context.Context, dir string) (err error) {
@@ -50,11 +51,12 @@ func (l *languageClient) pids() []int {
 
 func (l *languageClient) connect(ctx context.Context, j callerJob) (callers, error) {
 	asked := scriptJob{
-		Guard:   l.guard,
-		Redis:   l.store.address,
-		Callers: j.callers,
-		Threads: j.work == guardThreads,
-		Padding: padding,
+		Guard:    l.guard,
+		Redis:    l.store.address,
+		Callers:  j.callers,
+		Threads:  j.work == guardThreads,
+		Padding:  padding,
+		Document: j.work.document(),
 	}
 	if j.work.replays() {
 		asked.Replayed = replayedKeys

@@ -28,11 +28,18 @@ func (p plan) pairWithOtherBuild() (twins plan, ratios []ratioSpec) {
 				ratios = append(ratios,
 					ratioSpec{s.part, what, of, row{t.system, t.work, s.clients}, row{twin.system, t.work, s.clients}})
 			}
-			compare("rate", rateOf)
-			compare("p50", latencyOf)
-			compare("server CPU", serverCPU)
-			compare("client CPU", clientCPU)
-			compare("allocated bytes", clientBytes)
+			switch {
+			case s.part != DocumentsPart:
+				compare("rate", rateOf)
+				compare("p50", latencyOf)
+				compare("server CPU", serverCPU)
+				compare("client CPU", clientCPU)
+				compare("allocated bytes", clientBytes)
+			case t.system == namePython || t.system == nameTypeScript:
+				compare("CPU", clientCPU)
+			default:
+				compare("CPU", serverCPU)
+			}
 		}
 		twins = append(twins, paired)
 	}

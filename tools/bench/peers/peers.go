@@ -33,9 +33,12 @@ type comparison struct {
 // Run measures those of the parts that are its own. Each is published when it ends. One that
 // fails does not stop the others.
 func Run(ctx context.Context, o setup.Options, parts []string) error {
-	parts = slices.DeleteFunc(Parts(), func(part string) bool { return !slices.Contains(parts, part) })
+	parts = slices.DeleteFunc(append(Parts(), DocumentsPart), func(part string) bool { return !slices.Contains(parts, part) })
 	if len(parts) == 0 {
 		return nil
+	}
+	if o.Against == "" && slices.Contains(parts, DocumentsPart) {
+		return errors.New("the part documents needs --against")
 	}
 	c, err := newComparison(o, parts)
 	if err != nil {
@@ -184,7 +187,7 @@ type pageBlock struct {
 
 func (r *report) blocks() (blocks []pageBlock) {
 	all := true
-	for _, part := range Parts() {
+	for _, part := range append(Parts(), DocumentsPart) {
 		figures, whole := r.figuresOf(part)
 		all = all && whole
 		if len(figures) > 0 {

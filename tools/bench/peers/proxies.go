@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -28,13 +29,16 @@ type proxy struct {
 	anyCallFailed  bool
 }
 
+// maxEchoBytes keeps the response to a large document small, so that the request is measured.
+const maxEchoBytes = 200
+
 // startService starts the service, and chooses the proxy's address.
 func (p *proxy) startService() error {
 	p.service = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.runs.Add(1)
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(body)
+		_, _ = w.Write(body[:min(len(body), maxEchoBytes)])
 	}))
 	port, err := localcluster.FreePorts(1)
 	p.address = localcluster.Address(port)
@@ -70,7 +74,7 @@ func (p *proxy) connect(ctx context.Context, j callerJob) (callers, error) {
 				if !replayed {
 					p.wantRuns.Add(1)
 				}
-				return p.post(ctx, c, key, replayed)
+				return p.post(ctx, c, key, j.work.document(), replayed)
 			}
 		}
 		return systemClient{guard: post(false), replay: post(p.guards), close: c.CloseIdleConnections}, nil
@@ -91,8 +95,14 @@ func (p *proxy) checkRuns(anyCallFailed bool) error {
 	return nil
 }
 
-func (p *proxy) post(ctx context.Context, c *http.Client, key string, replayed bool) error {
-	body := strconv.Quote(responseTo(key))
+// post sends a text that only this key has, and checks its echo. With a document, the body is an array of both.
+func (p *proxy) post(ctx context.Context, c *http.Client, key, document string, replayed bool) error {
+	want := strconv.Quote(responseTo(key))
+	body := want
+	if document != "" {
+		want = "[" + want + ","
+		body = want + document + "]"
+	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+p.address+"/orders", strings.NewReader(body))
 	if err != nil {
 		return err
@@ -109,7 +119,8 @@ func (p *proxy) post(ctx context.Context, c *http.Client, key string, replayed b
 	if res.StatusCode != http.StatusOK {
 		return fmt.Errorf("status %d", res.StatusCode)
 	}
-	return checkResponse(err, string(got) == body && (res.Header.Get("Idempotent-Replayed") == "true") == replayed)
+	echoed := string(got) == body || document != "" && bytes.HasPrefix(got, []byte(want)) // Express writes its own JSON
+	return checkResponse(err, echoed && (res.Header.Get("Idempotent-Replayed") == "true") == replayed)
 }
 
 // gateway is onced gateway. Its processor time does not include the cluster's.

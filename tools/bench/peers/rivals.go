@@ -136,8 +136,8 @@ func (w *webService) connect(ctx context.Context, j callerJob) (callers, error) 
 	return connectGoroutines(ctx, j, true, func() (systemClient, error) {
 		c := &http.Client{Transport: &http.Transport{}}
 		return systemClient{
-			guard:  func(ctx context.Context, key string) error { return w.post(ctx, c, key, false) },
-			replay: func(ctx context.Context, key string) error { return w.post(ctx, c, key, true) },
+			guard:  func(ctx context.Context, key string) error { return w.post(ctx, c, key, j.work.document(), false) },
+			replay: func(ctx context.Context, key string) error { return w.post(ctx, c, key, j.work.document(), true) },
 			close:  c.CloseIdleConnections,
 		}, nil
 	})

@@ -35,7 +35,7 @@ func selectFromOptions(o setup.Options) (selection, error) {
 		c.systems = o.Systems
 	}
 	if o.Against != "" {
-		c.plan, c.ratios = c.plan.pairWithOtherBuild()
+		c.plan, c.ratios = slices.Concat(c.plan, documentsPlan).pairWithOtherBuild()
 		c.systems = withTwins(c.systems)
 	}
 	return c, nil
