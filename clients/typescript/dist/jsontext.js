@@ -1,5 +1,5 @@
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
-import { sortPairsByName, utf8Length } from "./bytes.js";
+import { utf8Length } from "./bytes.js";
 import { MAX_DEPTH, canonical } from "./canonical.js";
 /** Returns the offset after the string that begins at `start`. */
 function endOfString(text, start) {
@@ -66,13 +66,18 @@ class Canonicalizer {
     constructor(text) {
         this.text = text;
         this.at = 0;
+        this.sorted = new Map(); // by the first name
     }
     readValue(depth) {
         const first = this.skipToToken();
-        if (first === '"')
-            return canonicalString(this.readQuoted());
+        if (first === '"') {
+            const quoted = this.readQuoted();
+            return quoted.includes("\\") ? canonical(JSON.parse(quoted)) : quoted;
+        }
+        if (first === "t" || first === "f" || first === "n")
+            return this.readWord();
         if (first !== "[" && first !== "{")
-            return first >= "a" ? this.readWord() : canonicalNumber(this.readWord());
+            return canonicalNumber(this.readWord());
         if (depth === MAX_DEPTH)
             throw new TypeError(`it nests deeper than ${MAX_DEPTH} levels`);
         this.at++;
@@ -87,19 +92,25 @@ class Canonicalizer {
         return items.join();
     }
     readMembers(depth) {
-        const members = [];
+        const names = [], members = [];
         while (this.skipToToken() !== "}") {
-            const quoted = this.readQuoted(), name = quoted.includes("\\") ? JSON.parse(quoted) : quoted.slice(1, -1);
-            members.push([name, `${canonicalString(quoted)}:${this.readValue(depth)}`]);
+            const quoted = this.readQuoted(), escaped = quoted.includes("\\"), name = escaped ? JSON.parse(quoted) : quoted.slice(1, -1);
+            names.push(name);
+            members.push(`${escaped ? canonical(name) : quoted}:${this.readValue(depth)}`);
         }
-        let form = "", previous;
-        for (const [name, member] of sortPairsByName(members)) {
-            if (name === previous)
-                throw new TypeError(`it has the field ${JSON.stringify(name)} twice`);
-            form += form ? `,${member}` : member;
-            previous = name;
-        }
-        return form;
+        return this.orderOf(names).map((i) => members[i]).join();
+    }
+    /** Returns the indexes of names in their canonical order. Most objects of a large document repeat the names of another. */
+    orderOf(names) {
+        const known = this.sorted.get(names[0]);
+        if (known?.names.length === names.length && known.names.every((name, i) => name === names[i]))
+            return known.order;
+        const order = names.map((_, i) => i).sort((a, b) => (names[a] < names[b] ? -1 : names[a] > names[b] ? 1 : 0));
+        const repeated = order.find((index, i) => i > 0 && names[index] === names[order[i - 1]]);
+        if (repeated !== undefined)
+            throw new TypeError(`it has the field ${JSON.stringify(names[repeated])} twice`);
+        this.sorted.set(names[0], { names, order });
+        return order;
     }
     /** Skips white space, commas and colons, and returns the next character. */
     skipToToken() {
@@ -117,10 +128,11 @@ class Canonicalizer {
         return this.text.slice(this.at, (this.at = NUMBER_OR_LITERAL.lastIndex));
     }
 }
-const canonicalString = (quoted) => (quoted.includes("\\") ? canonical(JSON.parse(quoted)) : quoted);
 export const extractSignificantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 /** Integers keep their digits. Other numbers must not have the form of a different one. */
 function canonicalNumber(token) {
+    if (/^-?[1-9]\d{0,299}$/.test(token))
+        return token;
     const value = Number(token), form = canonical(value);
     if (token.length <= 15 && Math.abs(value) >= 2 ** -1022)
         return form; // a float keeps any 15 digits

@@ -13,10 +13,10 @@ export function canonical(value: any, depth = 0): string {
       return value.toString();
     case "number":
       if (!Number.isFinite(value)) throw new TypeError(`the request has the number ${value}, and JSON has none such`);
-      return JSON.stringify(value);
+      return String(value);
     case "string":
-      if (!/[^ !#-[\]-~]/.test(value)) return `"${value}"`; // nothing to escape
-      if (/\p{Surrogate}/u.test(value)) throw new TypeError("the request has half of a surrogate pair, which is no text");
+      if (!/[^ !#-[\]-\ud7ff]/.test(value)) return `"${value}"`; // nothing to escape
+      if (!value.isWellFormed()) throw new TypeError("the request has half of a surrogate pair, which is no text");
       return JSON.stringify(value);
     case "boolean":
       return String(value);

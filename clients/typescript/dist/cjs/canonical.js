@@ -18,11 +18,11 @@ function canonical(value, depth = 0) {
         case "number":
             if (!Number.isFinite(value))
                 throw new TypeError(`the request has the number ${value}, and JSON has none such`);
-            return JSON.stringify(value);
+            return String(value);
         case "string":
-            if (!/[^ !#-[\]-~]/.test(value))
+            if (!/[^ !#-[\]-\ud7ff]/.test(value))
                 return `"${value}"`; // nothing to escape
-            if (/\p{Surrogate}/u.test(value))
+            if (!value.isWellFormed())
                 throw new TypeError("the request has half of a surrogate pair, which is no text");
             return JSON.stringify(value);
         case "boolean":
