@@ -26,14 +26,14 @@ const MaxDepth = 64
 func Canonical(v jsontext.Value) ([]byte, *Error) { return canonicalizeJSON("JSON", v) }
 
 func canonicalizeJSON(field string, v jsontext.Value) ([]byte, *Error) {
-	if form, ok := appendCanonicalIfPlain(nil, v); ok {
+	if form, ok := appendCanonical(nil, v); ok {
 		return form, nil
 	}
 	return canonicalizeWithLibrary(field, v)
 }
 
 // canonicalizeWithLibrary uses the JSON library, which is slow. It defines the form and the errors; the form of
-// appendCanonicalIfPlain never differs from it.
+// appendCanonical never differs from it.
 func canonicalizeWithLibrary(field string, v jsontext.Value) ([]byte, *Error) {
 	if err := findJSONError(field, v, true); err != nil {
 		return nil, err

@@ -12,9 +12,9 @@ import (
 // trailing zeros.
 const maxPlainDigits = 15
 
-// appendCanonicalIfPlain appends the canonical form of v, in one pass. If v has none, ok is false and
+// appendCanonical appends the canonical form of v, in one pass. If v has none, ok is false and
 // dst is unchanged, and the library must create the error.
-func appendCanonicalIfPlain(dst, v []byte) (form []byte, ok bool) {
+func appendCanonical(dst, v []byte) (form []byte, ok bool) {
 	w := canonicalJSONWriter{plainJSONScanner: plainJSONScanner{v: v}, out: slices.Grow(dst, len(v)+len(v)/16)} // with space for sorting
 	end := w.writeValue(w.skipSpace(0), 0)
 	if end < 0 || w.skipSpace(end) != len(v) {
