@@ -28,7 +28,7 @@ type outcomeToRecord struct {
 func (o *outcomeToRecord) send(ctx context.Context) (s *Settlement, err error) {
 	var response any
 	if o.response != nil {
-		response = o.response
+		response = encodedResult(o.response)
 	}
 	if o.errorCode == "" {
 		s, err = o.c.Commit(ctx, CommitRequest{

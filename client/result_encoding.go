@@ -49,6 +49,9 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 			return escapeTypeTagLookalikes(raw)
 		}
 		if b, err := json.Marshal(raw, encoding); err == nil {
+			if bytes.Equal(b, raw) {
+				b = raw // so that only one of the two stays in memory
+			}
 			return escapeTypeTagLookalikes(b)
 		}
 	}
@@ -157,7 +160,7 @@ func (c *Client) decodeReplayedOutcome(rec *idem.Record, p any) error {
 			"the work was done, and secrets were redacted from its result at %q", rec.Redacted)}
 	}
 	if raw, ok := p.(*jsontext.Value); ok {
-		*raw = stored.Clone()
+		*raw = stored
 		return nil
 	}
 	v, err := decodeResult(stored, reflect.TypeOf(p).Elem())

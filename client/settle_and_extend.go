@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/onced/onced/idem"
@@ -116,7 +118,8 @@ type Settlement struct {
 	Repeated bool
 	Index    uint64
 
-	tooLarge bool // the call with the response got status 413
+	tooLarge       bool // the call with the response got status 413
+	sharesResponse bool // Record.Response is the memory that was sent
 }
 
 // Extension is the result of Extend.
@@ -159,6 +162,9 @@ func (c *Client) settleWithResponse(
 		return nil, err
 	}
 	s, err := c.sendSettle(ctx, op, outcome, w)
+	if _, isCallers := response.(jsontext.Value); isCallers && s != nil && s.sharesResponse {
+		s.Record.Response = s.Record.Response.Clone() // the caller may reuse its buffer
+	}
 	if !errors.Is(err, ErrTooLarge) || len(w.Response) == 0 {
 		return s, err
 	}
@@ -354,6 +360,20 @@ func (c *Client) newPostRequest(op string, w any) (*apicall.Request, error) {
 	}, nil
 }
 
+// newSettleCall is newPostRequest, but does not copy the large response of a commit or a failure into the body.
+func (c *Client) newSettleCall(op string, w *idem.SettleRequest) (*apicall.Request, error) {
+	if op == "resolve" || len(w.Response) < apicall.MinLentBytes || !idem.PlainCompact(w.Response) && !w.Response.IsValid() {
+		return c.newPostRequest(op, w)
+	}
+	rest := *w
+	rest.Response = nil
+	r, err := c.newPostRequest(op, &rest)
+	if err == nil {
+		r.Member = apicall.LendMember("response", w.Response)
+	}
+	return r, err
+}
+
 // sendSettle sends a call that has only one possible outcome besides an error.
 func (c *Client) sendSettle(ctx context.Context, op, outcome string, w *idem.SettleRequest) (*Settlement, error) {
 	s, _, err := c.sendSettleAndReportLostResponse(ctx, op, outcome, w)
@@ -365,11 +385,12 @@ func (c *Client) sendSettle(ctx context.Context, op, outcome string, w *idem.Set
 func (c *Client) sendSettleAndReportLostResponse(
 	ctx context.Context, op, outcome string, w *idem.SettleRequest,
 ) (s *Settlement, repeated bool, err error) {
-	r, err := c.newPostRequest(op, w)
+	r, err := c.newSettleCall(op, w)
 	if err != nil {
 		return nil, false, err
 	}
-	if op == "commit" || op == "fail" || op == "release" || op == "doubt" {
+	defer r.Member.TakeBack()
+	if r.Member == nil && (op == "commit" || op == "fail" || op == "release" || op == "doubt") {
 		r.Op = op
 	}
 	err = c.api.Call(ctx, r, func(a *apicall.Response) error {
@@ -377,9 +398,12 @@ func (c *Client) sendSettleAndReportLostResponse(
 		if err := ans.decodeAndCheck(a.Body, *w.Key, outcome); err != nil {
 			return err
 		}
+		if a.EchoSkipped {
+			ans.record.Response = slices.Clip(w.Response)
+		}
 		s = &Settlement{
 			Outcome: ans.Outcome, Record: new(ans.record),
-			Repeated: a.Replayed, Index: logIndexFromHeader(a.Header),
+			Repeated: a.Replayed, Index: logIndexFromHeader(a.Header), sharesResponse: a.EchoSkipped,
 		}
 		return nil
 	})

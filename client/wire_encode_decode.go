@@ -32,6 +32,8 @@ func encodeJSONValueWith(field string, v any, options json.Options) (jsontext.Va
 		return nil, nil
 	case jsontext.Value:
 		return v, nil
+	case encodedResult:
+		return jsontext.Value(v), nil
 	}
 	b, err := json.Marshal(v, options)
 	if err != nil {

@@ -1,7 +1,7 @@
 package client
 
 import (
-	"bytes"
+	"slices"
 	"strconv"
 	"strings"
 	"unsafe"
@@ -19,7 +19,7 @@ type fastJSONReader struct {
 }
 
 // fastDecodeResponse fills the empty ans, or returns false if b is not one of the usual responses. The
-// strings in ans share the memory of b, which must never be changed afterwards.
+// strings and the response in ans are separate parts of b, so nobody else may use b afterwards.
 func fastDecodeResponse(b []byte, ans *keyResponse) bool {
 	p := fastJSONReader{all: b, rest: unsafe.String(unsafe.SliceData(b), len(b))}
 	if ans.Outcome = p.readStringField(`{"outcome":`); ans.Outcome == "" {
@@ -53,7 +53,7 @@ func (jr *fastJSONReader) readRecord(r *idem.Record) {
 	r.Status = jr.readStringField(`,"status":`)
 
 	if jr.skipPrefix(`,"response":`) {
-		r.Response = bytes.Clone(jr.readRawValue())
+		r.Response = slices.Clip(jr.readRawValue())
 	}
 	r.ErrorCode = jr.readStringField(`,"errorCode":`)
 

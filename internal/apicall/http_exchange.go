@@ -18,14 +18,18 @@ import (
 // maxResponseBytes limits the size of a response. The largest ones are pages of records.
 const maxResponseBytes = 64 << 20
 
+// maxPreallocatedBytes is how far a Content-Length is trusted. It allows for the largest recorded response in its record.
+const maxPreallocatedBytes = 2 * idem.MaxResponseBytes
+
 // Request is a call as it is sent in every try. Its body, including the attemptId or
 // token, is the same each time; Renew changes only the wait.
 type Request struct {
 	Method string
 	Path   string // with its query
-	Op     string // the end of Path, if the call may be batched with others
+	Op     string // the end of Path, if the call may be batched with others; never with a Member
 	Trace  string // traceparent, for a batch
 	Body   []byte
+	Member *LentMember                     // if not nil, it is sent as the last member of Body
 	Match  uint64                          // version that the resource must have; 0: any
 	Wait   time.Duration                   // how long the node may let the call wait, in addition to deciding it
 	Renew  func(ctx context.Context) error // if not nil, updates body and wait before each try
@@ -69,6 +73,8 @@ type Response struct {
 	Header http.Header
 	Body   []byte        // never changed: decoded strings may share its memory
 	Stream io.ReadCloser // in place of Body, see Request.Stream
+	// EchoSkipped means that Body has null where the node has repeated the value of Request.Member.
+	EchoSkipped bool
 	// Replayed means that an earlier call had done what this one asks for.
 	Replayed bool
 	// Sent is when this try started, with a monotonic reading. A lease counts from here
@@ -132,6 +138,9 @@ func (c *ObservedCluster) exchangeHTTP(
 	if r.Body != nil {
 		// net/http writes a body of a type that it knows together with the header.
 		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(r.Body)), int64(len(r.Body))
+		if r.Member != nil {
+			req.Body, req.ContentLength = r.Member.appendToObject(r.Body)
+		}
 		req.Header.Set("Content-Type", "application/json")
 	}
 	if r.Match != 0 {
@@ -170,8 +179,14 @@ func (c *ObservedCluster) exchangeHTTP(
 	if r.batch {
 		body = bytes.NewBuffer(takeBatchBuffer())
 	}
-	body.Grow(int(min(max(httpResp.ContentLength, 0), 1<<20)) + bytes.MinRead)
-	_, err = body.ReadFrom(io.LimitReader(httpResp.Body, maxResponseBytes+1))
+	from := io.LimitReader(httpResp.Body, maxResponseBytes+1)
+	if r.Member != nil && resp.Status == http.StatusOK {
+		from, resp.EchoSkipped = r.Member.skipEcho(from)
+	}
+	if !resp.EchoSkipped {
+		body.Grow(int(min(max(httpResp.ContentLength, 0), maxPreallocatedBytes)) + bytes.MinRead)
+	}
+	_, err = body.ReadFrom(from)
 	resp.Body = body.Bytes()
 	if err != nil {
 		return nil, err
