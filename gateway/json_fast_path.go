@@ -35,23 +35,6 @@ func (f *requestDigestFields) marshalCanonical() jsontext.Value {
 	return b
 }
 
-// encodeStoredResponseFast writes a recorded response whose headers and body are text.
-func encodeStoredResponseFast(status int, headers [][2]string, body []byte) jsontext.Value {
-	b := make([]byte, 0, 48+48*len(headers)+len(body)+len(body)/4)
-	b = strconv.AppendInt(append(b, `{"status":`...), int64(status), 10)
-	if headers != nil {
-		b = append(b, `,"headers":[`...)
-		for i := range headers {
-			if i > 0 {
-				b = append(b, ',')
-			}
-			b = appendJSONStringArray(b, headers[i][:])
-		}
-		b = append(b, ']')
-	}
-	return append(appendJSONString(append(b, `,"body":`...), body), '}')
-}
-
 func appendJSONStringArray(b []byte, list []string) []byte {
 	b = append(b, '[')
 	for i, s := range list {
@@ -69,8 +52,8 @@ func appendJSONString[S string | []byte](b []byte, s S) []byte {
 	return b
 }
 
-// decodeStoredResponseFast reads what encodeStoredResponseFast has written for a response with headers. It returns
-// nil for everything else.
+// decodeStoredResponseFast reads what encodeStoredResponse has written for a response with its body. It returns
+// nil for everything else, and for a body in spaced base64. The body of the result is a part of v.
 func decodeStoredResponseFast(v jsontext.Value) *replayableResponse {
 	r := fastJSONReader{rest: v}
 	if !r.skipPrefix(`{"status":`) || len(r.rest) < 3 {
@@ -79,21 +62,52 @@ func decodeStoredResponseFast(v jsontext.Value) *replayableResponse {
 	status, _ := strconv.Atoi(string(r.rest[:3]))
 	r.rest = r.rest[3:]
 	resp := &replayableResponse{status: status}
-	buf := make([]byte, 0, len(v)) // for each string in turn; the body stays in it
-	for before := `,"headers":[[`; r.skipPrefix(before); before = `],[` {
-		name := string(r.readString(buf))
-		if !r.skipPrefix(",") {
-			return nil
-		}
-		resp.headers = append(resp.headers, [2]string{name, string(r.readString(buf))})
-	}
-	if resp.headers == nil || !r.skipPrefix(`]],"body":`) {
+	if status < 200 || status > 599 || !r.readHeaders(resp) {
 		return nil
 	}
-	if resp.body = r.readString(buf); string(r.rest) != "}" || status < 200 || status > 599 {
+
+	var decode pieceDecoder
+	switch {
+	case r.skipPrefix(textBodyStart):
+		decode = decodeTextPiece
+	case r.skipPrefix(base64BodyStart):
+		decode = decodeBase64Piece
+	default:
+		return nil
+	}
+	data, ok := bytes.CutSuffix(r.rest, []byte(bodyEnd))
+	if !ok {
+		return nil
+	}
+	if resp.body, ok = newEncodedBody(data, decode); !ok {
 		return nil
 	}
 	return resp
+}
+
+// readHeaders reads the member with the headers, if one comes next.
+func (r *fastJSONReader) readHeaders(resp *replayableResponse) (ok bool) {
+	buf := make([]byte, 0, 256) // for each string in turn
+	switch {
+	case r.skipPrefix(`,"headers":[[`):
+		for more := true; more; more = r.skipPrefix(`],[`) {
+			name := string(r.readString(buf))
+			if !r.skipPrefix(",") {
+				return false
+			}
+			resp.headers = append(resp.headers, [2]string{name, string(r.readString(buf))})
+		}
+		return r.skipPrefix("]]")
+	case r.skipPrefix(`,"headersBase64":[`):
+		for more := true; more; more = r.skipPrefix(",") {
+			if !resp.addBase64Header(string(r.readString(buf))) {
+				return false
+			}
+		}
+		return r.skipPrefix("]")
+	}
+	r.skipPrefix(`,"headers":[]`)
+	return true
 }
 
 // fastJSONReader reads JSON of a known form. After a fault nothing is left to read.

@@ -40,28 +40,11 @@ func FuzzRequestJSON(f *testing.F) {
 	})
 }
 
-func FuzzEncodeResponseFast(f *testing.F) {
-	for _, s := range jsonEdgeCaseStrings {
-		f.Add(s, s+s)
-	}
-	f.Fuzz(func(t *testing.T, value, body string) {
-		value, body = quoteIfInvalidUTF8(value), quoteIfInvalidUTF8(body)
-		for _, headers := range [][][2]string{nil, {}, {{"A", value}}, {{value, ""}, {"B", value}}} {
-			got, want := encodeStoredResponseFast(201, headers, []byte(body)),
-				marshalStoredResponse(&storedResponseJSON{Status: 201, Headers: headers, Body: &body})
-			if !bytes.Equal(got, want) {
-				t.Errorf("encodeStoredResponseFast = %s, want %s", got, want)
-			}
-			if a := decodeStoredResponseFast(got); len(headers) > 0 && (a == nil || string(a.body) != body || !slices.Equal(a.headers, headers)) {
-				t.Errorf("decodeStoredResponseFast(%s) = %+v, want the headers and body that were encoded", got, a)
-			}
-		}
-	})
-}
-
 // Whatever decodeStoredResponseFast accepts, the library reads in the same way.
 func FuzzDecodeResponseFast(f *testing.F) {
-	f.Add(`{"status":201,"headers":[["A","\u00e9"],["B",""]],"body":"{\"a\":\"\\\"}"}`)
+	f.Add(`{"status":201,"headers":[["A","\u00e9"],["B",""]],"body":"{\"a\":\"\\\"}\u001fé"}`)
+	f.Add(`{"status":201,"headersBase64":["QTog Yg==","Qjog"],"bodyBase64":"/wABAg=="}`)
+	f.Add(`{"status":201,"headers":[],"body":"\u0041\u00e9"}`)
 	f.Fuzz(func(t *testing.T, whole string) {
 		for i := range min(len(whole), 100) {
 			for _, v := range []string{
@@ -74,7 +57,7 @@ func FuzzDecodeResponseFast(f *testing.F) {
 				}
 				want, err := decodeStoredResponse([]byte(" " + v)) // the space avoids the fast path
 				if err != nil || a.status != want.status || !slices.Equal(a.headers, want.headers) ||
-					!bytes.Equal(a.body, want.body) {
+					!bytes.Equal(readStoredBody(t, a.body), want.body.data) {
 					t.Fatalf("decodeStoredResponseFast(%q) = %+v, want %+v (%v)", v, a, want, err)
 				}
 			}

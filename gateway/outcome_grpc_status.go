@@ -109,7 +109,7 @@ const (
 // readStatusFromFrames returns the status in the last frame of a body, or "", and whether a message
 // may have come before it.
 func (p rpcProtocol) readStatusFromFrames(response *capturedResponse) (status string, messages bool) {
-	body, err := decompress(response.body.Bytes(), response.sent["Content-Encoding"], maxInspectedBody)
+	body, err := decompress(response.body.bytes(), response.sent["Content-Encoding"], maxInspectedBody)
 	if err != nil || !response.hasWholeBody() {
 		return "", true
 	}

@@ -257,8 +257,8 @@ func (r *Rule) askServiceAboutUncertainKey(
 	if found.Verdict == "failed" {
 		found.ErrorCode = fmt.Sprintf("http_%d", resp.status)
 	}
-	keepBody := !resp.omitted && int64(len(resp.body)) <= r.maxRecordedBody(limit)
-	found.Response, _ = encodeStoredResponse(resp.status, resp.headers, resp.body, keepBody, limit)
+	keepBody := !resp.omitted && resp.body.length <= r.maxRecordedBody(limit)
+	found.Response, _ = encodeStoredResponse(resp.status, resp.headers, resp.body.data, keepBody, limit)
 	return found, nil
 }
 

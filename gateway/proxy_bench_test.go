@@ -74,3 +74,31 @@ func BenchmarkProxy(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkCookies measures replays in a middleware. A third of the cookies are of vendors, and do not count as credentials.
+func BenchmarkCookies(b *testing.B) {
+	gw := newTestGateway(b, gateway.Rule{})
+	guarded := gw.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	for _, count := range []int{0, 5, 50, 300} {
+		var cookies []string
+		for i := range count {
+			name := []string{"_ga_K%dX", "preferred_view_%d", "wp-settings-time-%d"}[i%3]
+			cookies = append(cookies, fmt.Sprintf(name+"=%024x", i*7919%1000, i))
+		}
+		b.Run(fmt.Sprint(count), func(b *testing.B) {
+			b.ReportAllocs()
+			header := http.Header{"Idempotency-Key": {fmt.Sprintf("order-%04d", count)}}
+			if count > 0 {
+				header.Set("Cookie", strings.Join(cookies, "; "))
+			}
+			for b.Loop() {
+				r, w := httptest.NewRequest(http.MethodPost, "/orders", nil), httptest.NewRecorder()
+				r.Header = header.Clone()
+				if guarded.ServeHTTP(w, r); w.Code != http.StatusOK {
+					b.Fatalf("status %d, want 200: %s", w.Code, w.Body)
+				}
+				<-gw.events
+			}
+		})
+	}
+}

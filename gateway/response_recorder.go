@@ -1,7 +1,7 @@
 package gateway
 
 import (
-	"bytes"
+	"encoding/json/jsontext"
 	"maps"
 	"net/http"
 	"slices"
@@ -52,7 +52,7 @@ type responseRecorder struct {
 	echoedMark string      // the response's guardHeader
 	ttl        string      // the response's Onced-TTL header
 	streaming  bool        // the status and the body so far have been sent to the caller
-	lastByte   []byte      // last byte of a body that is otherwise sent
+	unsent     storedBody  // the last byte of a body that is otherwise sent, or all of it after shareBodyWith
 	callerGone bool
 
 	mu       sync.Mutex  // keeps Write, Flush and the delayed flush apart
@@ -149,8 +149,8 @@ func withoutOuterHandlerHeaders(head, outer http.Header) http.Header {
 // sniffContentType detects a missing Content-Type from the body so far, as net/http does.
 func (r *responseRecorder) sniffContentType() {
 	_, typed := r.head["Content-Type"]
-	if r.middleware && !r.streaming && !typed && r.sent.Get("Content-Encoding") == "" && r.body.Len() > 0 {
-		detected := []string{http.DetectContentType(r.body.Bytes())}
+	if r.middleware && !r.streaming && !typed && r.sent.Get("Content-Encoding") == "" && r.body.length > 0 {
+		detected := []string{http.DetectContentType(r.body.bytes())}
 		r.head["Content-Type"], r.sent["Content-Type"] = detected, detected
 	}
 }
@@ -189,9 +189,9 @@ func (r *responseRecorder) Write(b []byte) (int, error) {
 		r.writeHoldingLastByte(b)
 	case r.size > r.maxBuffered && !r.withheld:
 		// The buffer has everything before this part, because maxBuffered is at most maxBody.
-		before := r.body.Bytes()[:min(int64(r.body.Len()), r.size-int64(len(b)))]
+		before := r.body.bytes()[:min(r.body.length, r.size-int64(len(b)))]
 		r.sendHeaders()
-		r.writeToCaller(before)
+		r.writeToCaller(newPlainBody(before))
 		r.writeHoldingLastByte(b)
 	}
 	return len(b), nil
@@ -255,7 +255,7 @@ func (r *responseRecorder) startStreaming() {
 		return
 	}
 	r.sendHeaders()
-	r.writeHoldingLastByte(r.body.Bytes())
+	r.writeHoldingLastByte(r.body.bytes())
 }
 
 func (r *responseRecorder) sendHeaders() {
@@ -279,22 +279,38 @@ func (r *responseRecorder) sendHeaders() {
 
 // writeHoldingLastByte sends part of the body, but keeps back the last byte if the body is complete.
 func (r *responseRecorder) writeHoldingLastByte(b []byte) {
-	if len(b) > 0 && r.contentLength() == r.size && r.lastByte == nil {
-		r.lastByte = []byte{b[len(b)-1]}
+	if len(b) > 0 && r.contentLength() == r.size && r.unsent.length == 0 {
+		r.unsent = newPlainBody([]byte{b[len(b)-1]})
 		b = b[:len(b)-1]
 	}
-	r.writeToCaller(b)
+	r.writeToCaller(newPlainBody(b))
 }
 
-func (r *responseRecorder) writeToCaller(b []byte) {
-	if r.callerGone || len(b) == 0 {
+func (r *responseRecorder) writeToCaller(b storedBody) {
+	if r.callerGone || b.length == 0 {
 		return
 	}
 	rc := http.NewResponseController(r.w)
 	_ = rc.SetWriteDeadline(time.Now().Add(r.writeTimeout))
-	_, err := r.w.Write(b)
+	_, err := b.WriteTo(r.w)
 	r.callerGone = err != nil
 	_ = rc.SetWriteDeadline(time.Time{})
+}
+
+// shareBodyWith frees a large body once it is in stored, the response for its record. What the caller
+// still needs of it is then sent from there.
+func (r *responseRecorder) shareBodyWith(stored jsontext.Value) {
+	if r.size <= maxBodyBlock || r.withheld {
+		return
+	}
+	if !r.streaming {
+		resp := decodeStoredResponseFast(stored)
+		if resp == nil {
+			return
+		}
+		r.unsent = resp.body
+	}
+	r.body = capturedBody{}
 }
 
 // sendRestOfResponse sends the rest of the response: what was held back, and the trailers.
@@ -309,7 +325,7 @@ func (r *responseRecorder) sendRestOfResponse() {
 	}
 	r.withheld = false
 	r.startStreaming()
-	r.writeToCaller(r.lastByte)
+	r.writeToCaller(r.unsent)
 	if r.sealed || len(r.head["Trailer"]) == 0 && !hasTrailers(r.header) {
 		return
 	}
@@ -346,7 +362,7 @@ type capturedResponse struct {
 	status   int         // 0: not written yet
 	sent     http.Header // the headers when the status was written
 	hopByHop http.Header // what a proxy has removed from them, if the outcome depends on it
-	body     bytes.Buffer
+	body     capturedBody
 	maxBody  int64 // limit of the bytes that are kept in body
 	size     int64 // of the body so far, including what is not kept
 }
@@ -354,8 +370,8 @@ type capturedResponse struct {
 // appendBody records part of the body.
 func (c *capturedResponse) appendBody(b []byte) {
 	c.size += int64(len(b))
-	if free := c.maxBody - int64(c.body.Len()); free > 0 {
-		c.body.Write(b[:min(free, int64(len(b)))])
+	if free := c.maxBody - c.body.length; free > 0 {
+		c.body.add(b[:min(free, int64(len(b)))], min(c.contentLength(), c.maxBody))
 	}
 }
 
@@ -368,7 +384,7 @@ func (c *capturedResponse) contentLength() int64 {
 	return n
 }
 
-func (c *capturedResponse) hasWholeBody() bool { return c.size == int64(c.body.Len()) }
+func (c *capturedResponse) hasWholeBody() bool { return c.size == c.body.length }
 
 // isTruncated reports whether the handler wrote less than its Content-Length.
 func (c *capturedResponse) isTruncated() bool {

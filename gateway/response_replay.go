@@ -1,7 +1,7 @@
 package gateway
 
 import (
-	"bytes"
+	"bufio"
 	"cmp"
 	"compress/gzip"
 	"io"
@@ -90,7 +90,7 @@ func (resp *replayableResponse) writeReplay(w http.ResponseWriter, q *http.Reque
 	}
 
 	w.WriteHeader(resp.status)
-	_, _ = io.Copy(w, body) // a caller that has disconnected will repeat its request
+	_, _ = body.WriteTo(w) // a caller that has disconnected will repeat its request
 	for _, line := range resp.headers {
 		if name := http.CanonicalHeaderKey(line[0]); slices.Contains(trailers, name) && !neverRecorded[name] {
 			h.Add(name, line[1])
@@ -110,15 +110,15 @@ func hasContentEncoding(outer http.Header) bool { return len(outer["Content-Enco
 
 // bodyInAcceptedEncoding returns the body in an encoding that q accepts. It is decoded twice instead of
 // being kept, because it may grow a thousandfold.
-func (resp *replayableResponse) bodyInAcceptedEncoding(q *http.Request) (body io.Reader, length int64, decoded bool) {
+func (resp *replayableResponse) bodyInAcceptedEncoding(q *http.Request) (body io.WriterTo, length int64, decoded bool) {
 	if isGzip(resp.header("Content-Encoding")) && !acceptsGzip(q.Header) {
-		if z, err := gzip.NewReader(bytes.NewReader(resp.body)); err == nil {
-			if n, err := io.Copy(io.Discard, z); err == nil && z.Reset(bytes.NewReader(resp.body)) == nil {
-				return z, n, true
+		if z, err := gzip.NewReader(resp.body.newReader()); err == nil {
+			if n, err := io.Copy(io.Discard, z); err == nil && z.Reset(resp.body.newReader()) == nil {
+				return bufio.NewReaderSize(z, len(copyBuffer{})), n, true
 			}
 		}
 	}
-	return bytes.NewReader(resp.body), int64(len(resp.body)), resp.omitted
+	return resp.body, resp.body.length, resp.omitted
 }
 
 func isGzip(coding string) bool {

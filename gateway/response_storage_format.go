@@ -5,7 +5,6 @@ import (
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -36,84 +35,78 @@ type storedResponseJSON struct {
 func encodeStoredResponse(
 	status int, headers [][2]string, body []byte, kept bool, limit int64,
 ) (v jsontext.Value, hasBody bool) {
-	if kept && areHeadersValidUTF8(headers) && utf8.Valid(body) { // the usual response is written only once
-		b := encodeStoredResponseFast(status, headers, body)
-		if int64(len(b)) <= limit && !hasSecrets(b) {
-			return b, true
+	head := appendStoredHead(make([]byte, 0, 512), status, headers)
+	if kept && int64(len(body)) < limit {
+		if v = joinHeadAndBody(head, body); int64(len(v)) <= limit {
+			return v, true
 		}
 	}
-
-	rec := storedResponseJSON{Status: status, Headers: headers}
-	if !areHeadersValidUTF8(headers) || wouldBeRedacted(storedResponseJSON{Headers: headers}) {
-		rec.Headers = nil
-		rec.HeadersBase64 = []string{}
-		for _, h := range headers {
-			rec.HeadersBase64 = append(rec.HeadersBase64, encodeSpacedBase64([]byte(h[0]+": "+h[1])))
-		}
+	if int64(len(head)) >= limit {
+		head = appendStoredHead(head[:0], status, [][2]string{})
 	}
-
-	if kept {
-		withBody := rec
-		if utf8.Valid(body) {
-			text := string(body)
-			withBody.Body = &text
-		}
-		if withBody.Body == nil || wouldBeRedacted(storedResponseJSON{Body: withBody.Body}) {
-			text := base64.StdEncoding.EncodeToString(body)
-			withBody.Body, withBody.BodyBase64 = nil, &text
-			if wouldBeRedacted(storedResponseJSON{BodyBase64: &text}) {
-				text = encodeSpacedBase64(body)
-			}
-		}
-		if b := marshalStoredResponse(&withBody); int64(len(b)) <= limit {
-			return b, true
-		}
-	}
-
-	if b := marshalStoredResponse(&rec); int64(len(b)) <= limit {
-		return b, false
-	}
-	return marshalStoredResponse(&storedResponseJSON{Status: status, Headers: [][2]string{}}), false
+	return slices.Concat(head, []byte("}")), false
 }
 
-func marshalStoredResponse(rec *storedResponseJSON) jsontext.Value {
-	b, err := json.Marshal(rec)
-	if err != nil {
-		panic(fmt.Sprintf("gateway: a response cannot be written as JSON: %v", err)) // cannot happen: all strings are valid UTF-8
-	}
-	return b
-}
-
-func areHeadersValidUTF8(headers [][2]string) bool {
-	for _, h := range headers {
-		if !utf8.ValidString(h[0]) || !utf8.ValidString(h[1]) {
-			return false
+// appendStoredHead appends a storedResponseJSON up to its body.
+func appendStoredHead(b []byte, status int, headers [][2]string) []byte {
+	b = strconv.AppendInt(append(b, `{"status":`...), int64(status), 10)
+	if slices.ContainsFunc(headers, func(h [2]string) bool { return !isStoredAsText([]byte(h[0])) || !isStoredAsText([]byte(h[1])) }) {
+		lines := make([]string, len(headers))
+		for i, h := range headers {
+			lines[i] = string(appendSpacedBase64(nil, []byte(h[0]+": "+h[1])))
 		}
+		return appendJSONStringArray(append(b, `,"headersBase64":`...), lines)
 	}
-	return true
+	if headers == nil {
+		return b
+	}
+
+	b = append(b, `,"headers":[`...)
+	for i := range headers {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendJSONStringArray(b, headers[i][:])
+	}
+	return append(b, ']')
 }
 
-func wouldBeRedacted(rec storedResponseJSON) bool { return hasSecrets(marshalStoredResponse(&rec)) }
+// The members for a body, up to its first character, and what follows its last.
+const (
+	textBodyStart   = `,"body":"`
+	base64BodyStart = `,"bodyBase64":"`
+	bodyEnd         = `"}`
+)
 
-func hasSecrets(v jsontext.Value) bool {
-	_, found, err := idem.Redact(v)
-	return err != nil || len(found) > 0
+// joinHeadAndBody returns a whole storedResponseJSON. It allocates the exact size, because a gateway
+// holds the result until the caller has its response.
+func joinHeadAndBody(head, body []byte) []byte {
+	if isStoredAsText(body) {
+		b := make([]byte, 0, len(head)+len(textBodyStart)+escapedLength(body)+len(bodyEnd))
+		return append(appendJSONString(append(append(b, head...), `,"body":`...), body), '}')
+	}
+
+	start := len(head) + len(base64BodyStart)
+	b := make([]byte, 0, start+base64.StdEncoding.EncodedLen(len(body))+len(bodyEnd))
+	b = base64.StdEncoding.AppendEncode(append(append(b, head...), base64BodyStart...), body)
+	if idem.RedactsString(b[start:]) {
+		b = appendSpacedBase64(b[:start], body)
+	}
+	return append(b, bodyEnd...)
 }
+
+func isStoredAsText(b []byte) bool { return utf8.Valid(b) && !idem.RedactsString(b) }
 
 // groupLength is shorter than everything that redaction takes for a secret.
 const groupLength = 12
 
-// encodeSpacedBase64 returns b in base64, with a space after each group.
-func encodeSpacedBase64(b []byte) string {
-	text := base64.StdEncoding.EncodeToString(b)
-	var out strings.Builder
-	for i := 0; i < len(text); i += groupLength {
-		if i > 0 {
-			out.WriteByte(' ')
-		}
-		out.WriteString(text[i:min(i+groupLength, len(text))])
+// appendSpacedBase64 appends data in base64, with a space between its groups.
+func appendSpacedBase64(b, data []byte) []byte {
+	separator := ""
+	for group := range slices.Chunk(data, groupLength/4*3) {
+		b, separator = base64.StdEncoding.AppendEncode(append(b, separator...), group), " "
 	}
-	return out.String()
+	return b
 }
 
 func decodeSpacedBase64(s string) ([]byte, error) {
@@ -124,7 +117,7 @@ func decodeSpacedBase64(s string) ([]byte, error) {
 type replayableResponse struct {
 	status  int
 	headers [][2]string
-	body    []byte
+	body    storedBody
 	omitted bool // there was a body, but it was not kept
 
 	headersOmitted bool // the headers did not fit either
@@ -145,27 +138,32 @@ func decodeStoredResponse(v jsontext.Value) (*replayableResponse, error) {
 
 	resp := &replayableResponse{status: rec.Status, headers: rec.Headers}
 	for _, line := range rec.HeadersBase64 {
-		b, err := decodeSpacedBase64(line)
-		name, value, ok := strings.Cut(string(b), ": ")
-		if err != nil || !ok {
+		if !resp.addBase64Header(line) {
 			return nil, errNotRecorded
 		}
-		resp.headers = append(resp.headers, [2]string{name, value})
 	}
 
 	switch {
 	case rec.Body != nil:
-		resp.body = []byte(*rec.Body)
+		resp.body = newPlainBody([]byte(*rec.Body))
 	case rec.BodyBase64 != nil:
 		b, err := decodeSpacedBase64(*rec.BodyBase64)
 		if err != nil {
 			return nil, errNotRecorded
 		}
-		resp.body = b
+		resp.body = newPlainBody(b)
 	default:
 		resp.omitted, resp.headersOmitted = true, rec.Headers != nil && len(resp.headers) == 0
 	}
 	return resp, nil
+}
+
+// addBase64Header adds an element of headersBase64, and reports whether it is valid.
+func (resp *replayableResponse) addBase64Header(line string) bool {
+	b, err := decodeSpacedBase64(line)
+	name, value, ok := strings.Cut(string(b), ": ")
+	resp.headers = append(resp.headers, [2]string{name, value})
+	return ok && err == nil
 }
 
 // responseFromRecord returns the response in a settled record.
@@ -213,11 +211,11 @@ func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
 		if err != nil {
 			return nil, errNotRecorded
 		}
-		resp.body = text
+		resp.body = newPlainBody(text)
 		return resp, nil
 	}
 
-	resp.body = body
+	resp.body = newPlainBody(body)
 	if !slices.ContainsFunc(resp.headers, func(h [2]string) bool { return h[0] == "Content-Type" }) {
 		resp.headers = append(resp.headers, [2]string{"Content-Type", "application/json"})
 	}

@@ -35,6 +35,9 @@ func Redact(v jsontext.Value) (out jsontext.Value, pointers []string, err *Error
 	return redactWithLibrary(v, false)
 }
 
+// RedactsString reports whether Redact replaces a string with this text, whatever its member is called.
+func RedactsString(text []byte) bool { return containsSecretPattern(text) }
+
 // RedactForDigest returns a response as its OutcomeDigest covers it, where secrets are redacted. It is
 // Redact, but also replaces null and "", as in all stored digests.
 func RedactForDigest(v jsontext.Value) (out jsontext.Value, changed bool, err *Error) {
