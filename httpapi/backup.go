@@ -126,9 +126,6 @@ func (w perWriteTimeoutWriter) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// nodeBusyReporter is a Node that knows whether callers need its processors.
-type nodeBusyReporter interface{ Busy() bool }
-
 // throttledBackupWriter is a writer that stops when ctx ends. While the node is busy, it sleeps before each
 // write three times as long as the data took to produce.
 type throttledBackupWriter struct {
@@ -139,9 +136,7 @@ type throttledBackupWriter struct {
 }
 
 func (w *throttledBackupWriter) Write(b []byte) (int, error) {
-	if node, knows := w.node.(nodeBusyReporter); !knows || node.Busy() {
-		w.pace.Rest(w.ctx)
-	}
+	restIfBusy(w.ctx, w.node, w.pace)
 	defer w.pace.Skip() // waiting for the reader is no work
 	if err := w.ctx.Err(); err != nil {
 		return 0, err

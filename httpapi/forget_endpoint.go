@@ -124,7 +124,7 @@ func (c *call) previewForgetOfPage(cmd *fsm.Command, dryRun bool) (step ForgetSt
 			return
 		}
 
-		page.Rest = newScanCPUThrottle()
+		page.Rest = c.newScanCPUThrottle()
 		var newest fsm.Time
 		for began, read := time.Now(), 0; ; {
 			p := v.PreviewForget(ns, before, now.Time, page)

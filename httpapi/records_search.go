@@ -8,7 +8,6 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/pace"
 	"github.com/onced/onced/internal/timeouts"
 )
 
@@ -137,12 +136,11 @@ func (c *call) serveRecordSearch() *reply {
 	return &reply{status: http.StatusOK, outcome: "ok", body: page, index: index, at: at}
 }
 
-// scanSearchPage fills the page of q, and returns the cursor of the next. It takes at most a quarter of
-// one processor.
+// scanSearchPage fills the page of q, and returns the cursor of the next.
 func (c *call) scanSearchPage(v *fsm.View, q *searchQuery, now fsm.Moment) (cursor string) {
-	pacer, end := pace.Begin(pace.Quarter), time.Now().Add(timeouts.Of(maxSearchPageTime))
+	throttle, end := c.newScanCPUThrottle(), time.Now().Add(timeouts.Of(maxSearchPageTime))
 	q.Pause = func() bool {
-		pacer.Rest(c.r.Context())
+		throttle()
 		return c.r.Context().Err() == nil && time.Now().Before(end)
 	}
 	if q.cursorNamespace != "" && c.credential.Covers(q.cursorNamespace) { // anybody can write a cursor

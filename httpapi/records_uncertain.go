@@ -140,7 +140,7 @@ func (c *call) serveUncertainList() *reply {
 
 	page := &uncertainPage{}
 	index, at, err = c.runListingOnStateView(fsm.ReadOptions{MinIndex: index}, func(v *fsm.View, now fsm.Moment) {
-		page.countByNamespace(v, in, now)
+		page.countByNamespace(v, in, now, c.newScanCPUThrottle())
 		c.fillUncertainPage(page, v, in, q, now)
 	})
 	if err != nil {
@@ -149,9 +149,9 @@ func (c *call) serveUncertainList() *reply {
 	return &reply{status: http.StatusOK, outcome: "ok", body: page, index: index, at: at}
 }
 
-func (p *uncertainPage) countByNamespace(v *fsm.View, in []fsm.UncertainIn, now fsm.Moment) {
+func (p *uncertainPage) countByNamespace(v *fsm.View, in []fsm.UncertainIn, now fsm.Moment, throttle func()) {
 	p.Namespaces, p.Groups = []idem.UncertainNamespace{}, []idem.UncertainGroup{}
-	oldest, throttle := fsm.Time(0), newScanCPUThrottle()
+	var oldest fsm.Time
 	for i, u := range in {
 		if i%500 == 499 {
 			throttle()
@@ -180,7 +180,7 @@ func (c *call) fillUncertainPage(p *uncertainPage, v *fsm.View, in []fsm.Uncerta
 	type cause struct{ namespace, operation, holder string }
 	groups := map[cause]*idem.UncertainGroup{}
 	var patterns triage.Groups
-	first, visited, throttle := q.after == fsm.Place{}, 0, newScanCPUThrottle()
+	first, visited, throttle := q.after == fsm.Place{}, 0, c.newScanCPUThrottle()
 	until := now.Time.Add(-q.olderThan)
 
 	var last fsm.Place
