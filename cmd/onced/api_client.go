@@ -123,7 +123,15 @@ func (c *apiClient) do(
 
 // fetchRecordIfExists returns nil if the namespace does not have the key.
 func (c *apiClient) fetchRecordIfExists(ctx context.Context, a *app, namespace, storedKey string) (*idem.Record, error) {
-	r, err := c.do(ctx, a, "GET", namespaceAPIPath(namespace, "records", storedKey), nil, 0)
+	caller, err := c.newCaller(a)
+	if err != nil {
+		return nil, err
+	}
+	return fetchRecordWith(ctx, caller, namespace, storedKey)
+}
+
+func fetchRecordWith(ctx context.Context, caller apicall.SinglePassCaller, namespace, storedKey string) (*idem.Record, error) {
+	r, err := caller.Do(ctx, &apicall.Request{Method: http.MethodGet, Path: namespaceAPIPath(namespace, "records", storedKey)})
 	if p, ok := errors.AsType[*apicall.Refusal](err); ok && p.Problem.Code == idem.CodeNotFound {
 		return nil, nil
 	}

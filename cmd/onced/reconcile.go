@@ -84,7 +84,9 @@ See docs/keys/outage.md.`,
 				return err
 			}
 			in.Export.Name = args[0]
-			in.Cluster = reconcileCluster{cmd.Context(), a, &client}
+			ctx, closeConnections := context.WithCancel(cmd.Context())
+			defer closeConnections()
+			in.Cluster = newReconcileCluster(ctx, a, &client)
 			return a.runReconcile(in)
 		},
 	}

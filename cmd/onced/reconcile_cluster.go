@@ -2,8 +2,11 @@ package main
 
 import (
 	"context"
+	"sync"
 
+	"github.com/onced/onced/cmd/onced/internal/reconcile"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // reconcileCluster is the reconcile.Cluster behind the command's endpoints.
@@ -11,11 +14,27 @@ type reconcileCluster struct {
 	ctx    context.Context
 	app    *app
 	client *apiClient
+	caller func() (apicall.SinglePassCaller, error) // made on first use, because most runs need no cluster
+}
+
+// newReconcileCluster keeps its connections until ctx ends. A handshake would cost many times as much as a lookup.
+func newReconcileCluster(ctx context.Context, a *app, client *apiClient) reconcileCluster {
+	return reconcileCluster{ctx, a, client, sync.OnceValues(func() (apicall.SinglePassCaller, error) {
+		caller, err := client.newCaller(a)
+		if err == nil {
+			context.AfterFunc(ctx, caller.KeepConnectionsForReads(reconcile.MaxConcurrentLookups))
+		}
+		return caller, err
+	})}
 }
 
 // Record returns nil if the namespace does not have the key.
 func (c reconcileCluster) Record(namespace, storedKey string) (*idem.Record, error) {
-	return c.client.fetchRecordIfExists(c.ctx, c.app, namespace, storedKey)
+	caller, err := c.caller()
+	if err != nil {
+		return nil, err
+	}
+	return fetchRecordWith(c.ctx, caller, namespace, storedKey)
 }
 
 // UncertainRecords returns the records that an export of the namespace would have now.

@@ -22,6 +22,16 @@ type SinglePassCaller struct {
 	Header       http.Header   // sent with each call
 	Timeout      time.Duration // how long each node may take to decide
 	Observed     *ObservedCluster
+
+	readTransport *http.Transport // nil: each call has a connection of its own
+}
+
+// KeepConnectionsForReads lets up to n concurrent reads reuse their connections, until closeIdle is called. A write never
+// does: if an idle connection broke, nobody would know whether the write had arrived.
+func (c *SinglePassCaller) KeepConnectionsForReads(n int) (closeIdle func()) {
+	c.readTransport = NewTransport(c.Certificates, 0, pki.OperatorProtocol)
+	c.readTransport.MaxIdleConnsPerHost = n
+	return c.readTransport.CloseIdleConnections
 }
 
 // NoResponseError means that no node responded to a call.
@@ -96,8 +106,11 @@ func (c SinglePassCaller) SendTo(ctx context.Context, base string, r *Request) (
 	if !strings.HasSuffix(r.Path, "/reserve") { // scripts that claim keys must not crowd operators out
 		protocols = []string{pki.OperatorProtocol}
 	}
-	transport := NewTransport(c.Certificates, 0, protocols...)
-	transport.DisableKeepAlives = true
+	transport := c.readTransport
+	if transport == nil || r.Method != http.MethodGet || r.Stream {
+		transport = NewTransport(c.Certificates, 0, protocols...)
+		transport.DisableKeepAlives = true
+	}
 	client := newNoRedirectClient(transport)
 	patience := c.Timeout + time.Second // the extra second is for the network
 	if r.Stream {

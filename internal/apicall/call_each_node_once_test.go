@@ -39,3 +39,25 @@ func TestOperatorCallsOfferTheOperatorALPNProtocol(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyReadsReuseAKeptConnection(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RemoteAddr) }))
+	defer node.Close()
+	certificates, err := pki.Open(pki.Files{}, nil, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	caller := SinglePassCaller{Certificates: certificates, Timeout: time.Minute, Observed: new(ObservedCluster)}
+	defer caller.KeepConnectionsForReads(1)()
+
+	connectionOf := func(method string) string {
+		resp, err := caller.SendTo(t.Context(), node.URL, &Request{Method: method, Path: "/v1/cluster"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(resp.Body)
+	}
+	if first, write, second := connectionOf("GET"), connectionOf("POST"), connectionOf("GET"); first != second || write == first {
+		t.Errorf("a read, a write and a read came from %s, %s and %s, want only the reads on one connection", first, write, second)
+	}
+}

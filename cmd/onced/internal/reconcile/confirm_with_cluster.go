@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/onced/onced/idem"
@@ -11,7 +12,7 @@ import (
 
 // Cluster reads the cluster of the export. It is asked only for what the log cannot show.
 type Cluster interface {
-	// Record returns nil if the namespace does not have the key.
+	// Record returns nil if the namespace does not have the key. It is called concurrently.
 	Record(namespace, storedKey string) (*idem.Record, error)
 
 	// UncertainRecords returns the records that an export of the namespace would have now.
@@ -19,6 +20,9 @@ type Cluster interface {
 }
 
 const (
+	// MaxConcurrentLookups is the most calls of Cluster.Record at once. A cluster confirms concurrent reads together.
+	MaxConcurrentLookups = 32
+
 	// maxConfirmedSuccesses is how many successes of a route are looked up, evenly spread over the log.
 	maxConfirmedSuccesses = 200
 
@@ -46,15 +50,43 @@ type storedRecord struct {
 
 func (s *storedRecord) isCommitted() bool { return s != nil && s.verdict == "committed" }
 
-// findRecord returns the record that the guard of r has for a customer and a key of the tables.
-func (c *clusterReader) findRecord(r *uncertainRecord, n customerAndKey) *storedRecord {
+// storedKeysOf returns the keys that the guard of r may have formed from a customer and a key of the tables, the likeliest first.
+func storedKeysOf(r *uncertainRecord, n customerAndKey) []string {
 	sent := sentkey.Key{Sent: n.key()}
 	if r.hasCaller() {
 		if sent.Caller = n.customer(); sent.Caller == "" {
 			return nil
 		}
 	}
-	for _, key := range sent.NamesToSearch() {
+	return sent.NamesToSearch()
+}
+
+// prefetchRecords concurrently makes the first lookup that findRecord would make for each of the rows.
+func (c *clusterReader) prefetchRecords(r *uncertainRecord, rows []ledgerRow) {
+	var names []namespaceAndKey
+	for _, row := range rows {
+		if keys := storedKeysOf(r, row.name); len(keys) > 0 && !row.isUncertain && c.err == nil {
+			name := namespaceAndKey{r.Namespace, keys[0]}
+			if _, asked := c.records[name]; !asked && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+
+	records, errs := make([]*storedRecord, len(names)), make([]error, len(names))
+	var lookups sync.WaitGroup
+	for i, name := range names {
+		lookups.Go(func() { records[i], errs[i] = c.fetchRecord(name) })
+	}
+	lookups.Wait()
+	for i, name := range names {
+		c.records[name], c.err = records[i], cmp.Or(c.err, errs[i])
+	}
+}
+
+// findRecord returns the record that the guard of r has for a customer and a key of the tables.
+func (c *clusterReader) findRecord(r *uncertainRecord, n customerAndKey) *storedRecord {
+	for _, key := range storedKeysOf(r, n) {
 		name := namespaceAndKey{r.Namespace, key}
 		if _, asked := c.records[name]; !asked && c.err == nil {
 			c.records[name], c.err = c.fetchRecord(name)

@@ -110,7 +110,11 @@ func (g *sameKey) recordsOf(customer string) (own []*uncertainRecord) {
 // similar one, and that is not known to be another customer's. The customers may be spelt otherwise
 // than the guard has them, and the row would then be the effect of r.
 func (rc *reconciler) findUnexplainedRow(r *uncertainRecord) (Reason, int) {
-	for _, row := range r.search.rowsWithSoughtKey[normalizeForMatching(r.name.key())] {
+	rows := r.search.rowsWithSoughtKey[normalizeForMatching(r.name.key())]
+	for i, row := range rows {
+		if i%MaxConcurrentLookups == 1 { // the first row was another customer's, so all customers may use this key
+			rc.cluster.prefetchRecords(r, rows[i:min(len(rows), i+MaxConcurrentLookups)])
+		}
 		mayBeOwn := !r.hasCaller() || r.matchesSentKey(sentkey.Key{Sent: r.sameKey.key, Caller: row.name.customer()})
 		if !mayBeOwn && (row.isUncertain || rc.cluster.findRecord(r, row.name).isCommitted()) {
 			continue

@@ -1,8 +1,14 @@
 package reconcile
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/idem"
 )
 
 // removeCustomersFromLog also removes the replays, which could no longer be told from other customers' successes.
@@ -132,4 +138,44 @@ func TestALedgerWithOtherCustomerNumbersCommitsNothing(t *testing.T) {
 	reconcileAndAssertReasons(t, o.inputWithTimesAndCluster(0), usedAgain)
 	o.log = slices.Delete(o.log, 2, 3)
 	reconcileAndAssertReasons(t, o.inputWithTimesAndCluster(0), notInCluster)
+}
+
+// distantCluster takes a second for each lookup, and fails that of one key.
+type distantCluster struct {
+	fakeCluster
+	unreadableKey string
+}
+
+func (c distantCluster) Record(namespace, key string) (*idem.Record, error) {
+	time.Sleep(time.Second)
+	if key == c.unreadableKey {
+		return nil, errors.New("no leader")
+	}
+	return c.fakeCluster.Record(namespace, key)
+}
+
+func TestTheRowsOfOtherCustomersAreLookedUpConcurrently(t *testing.T) {
+	const key, customers = "order-0001", 100
+	for want, spoil := range map[Reason]func(*distantCluster){
+		notInLedger:     func(*distantCluster) {},
+		matchesNoRecord: func(c *distantCluster) { c.committed = slices.Delete(c.committed, 50, 51) },
+		clusterUnread:   func(c *distantCluster) { c.unreadableKey = c.committed[50].Key },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o := outageWithUnappliedKey(key)
+			for i := range customers {
+				o.addSuccessToLogAndLedger(fmt.Sprint("customer-", i), key, payments)
+			}
+			o.log = slices.DeleteFunc(o.log, func(row []string) bool { return row[2] == key && row[4] == "201" })
+			o.removeCustomersFromLog()
+			in, cluster, began := inputFromTexts(o.csvTexts()), distantCluster{fakeCluster: o.cluster()}, time.Now()
+			spoil(&cluster)
+			in.Cluster = cluster
+
+			reconcileAndAssertReasons(t, in, want)
+			if took := time.Since(began); took > customers/10*time.Second {
+				t.Errorf("%q: %d lookups took %v, want most of them at once", want, customers, took)
+			}
+		})
+	}
 }

@@ -57,7 +57,7 @@ type Result struct {
 }
 
 // reconciler holds the state of one Run, and decides the verdict on each uncertain key. Only Run
-// creates one. It runs on the caller's goroutine, and has no lock.
+// creates one. It runs on the caller's goroutine, except for lookups in the cluster, and has no lock.
 //
 // A wrong not_applied runs the work twice, and a wrong committed loses it. A key's absence from the
 // ledger proves nothing by itself, and neither does its presence unless the row's state is done. So
