@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json/v2"
 	"fmt"
 	"io"
@@ -70,18 +72,19 @@ func (a *app) printRawResponse(r *apicall.Response) error {
 // printTable writes lines of tab-separated cells in columns. A caller that writes more
 // afterwards must check the error, because the reader may be gone.
 func printTable(w io.Writer, lines ...string) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	out := bufio.NewWriter(w) // a tabwriter writes each cell and each gap on its own
+	tw := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, line := range lines {
 		fmt.Fprintln(tw, cmdline.Printable(replaceBidiControls(line)))
 	}
-	return tw.Flush()
+	return cmp.Or(tw.Flush(), out.Flush())
 }
 
 // replaceBidiControls replaces the characters that change the direction of text. Otherwise the name
 // of a holder could make the line around it look like another one.
 func replaceBidiControls(line string) string {
 	return strings.Map(func(r rune) rune {
-		if unicode.Is(unicode.Bidi_Control, r) {
+		if r > unicode.MaxASCII && unicode.Is(unicode.Bidi_Control, r) {
 			return unicode.ReplacementChar
 		}
 		return r
