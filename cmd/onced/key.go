@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json/jsontext"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
@@ -466,37 +468,39 @@ type recordPage struct {
 	NextCursor string           `json:"nextCursor"`
 }
 
-// listKeys prints up to limit records. It prints each page as soon as it arrives,
+// listKeys prints up to limit records. It prints each page while it fetches the next,
 // because a namespace may have millions of records.
 func (a *app) listKeys(
 	ctx context.Context, client *apiClient, reader *readerWithConsistencyFlag, namespace string, query url.Values,
 	limit int,
 ) error {
 	var list recordListJSONWriter
+	var printing errgroup.Group
 	for printed := 0; ; {
 		query.Set("limit", strconv.Itoa(min(limit-printed, maxPageSize)))
 		r, err := reader.get(ctx, a, client, namespaceAPIPath(namespace, "records"), query)
 		if err != nil {
+			_ = printing.Wait() // the error comes after the pages
 			return a.explainCallError(err, errorHintSubject{verb: "key ls", namespace: namespace}, client.out)
 		}
 		var page recordPage
-		if err := unmarshalResponse(r, &page); err != nil {
+		if err := cmp.Or(unmarshalResponse(r, &page), printing.Wait()); err != nil {
 			return err
 		}
 
 		first := printed == 0
 		printed += len(page.Records)
-		last := page.NextCursor == "" || printed >= limit
-		if client.out.json {
-			err = list.writeRecords(a.stdout, page.Records)
-		} else {
-			err = a.printRecordTablePage(page, r.Time(), first)
-		}
-		if err != nil {
-			return err
-		}
+		printing.Go(func() error {
+			if client.out.json {
+				return list.writeRecords(a.stdout, page.Records)
+			}
+			return a.printRecordTablePage(page, r.Time(), first)
+		})
 
-		if last {
+		if page.NextCursor == "" || printed >= limit {
+			if err := printing.Wait(); err != nil {
+				return err
+			}
 			switch {
 			case client.out.json:
 				return list.finish(a.stdout, page.NextCursor)
