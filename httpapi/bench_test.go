@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -127,5 +128,37 @@ func BenchmarkReplayedReserve(b *testing.B) {
 		if w.status != 200 {
 			b.Fatalf("replayed reserve: status = %d, want 200", w.status)
 		}
+	}
+}
+
+// BenchmarkRepeatedVerdict measures a refused resolve, for which the node searches its audit trail.
+func BenchmarkRepeatedVerdict(b *testing.B) {
+	for _, entries := range []int{100, fsm.AuditKeptPeople} {
+		b.Run(fmt.Sprint("entries=", entries), func(b *testing.B) {
+			ts := startTestServer(b)
+			verdictOn := func(key string) string {
+				token := ts.reserveKey(key, attemptA)
+				ts.node.advanceClock(time.Hour)
+				return `{"key":"` + key + `","token":"` + token + `","verdict":"not_applied","reason":"seen","actor":"ann"}`
+			}
+			for i := range entries {
+				change := &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: fmt.Sprintf("other-%06d", i), AttemptId: attemptA, RequestDigest: emptyRequestDigest()}
+				d, _ := ts.node.Propose(b.Context(), []*fsm.Command{change}, 0)
+				ts.node.advanceClock(time.Minute)
+				change = &fsm.Command{
+					Op: fsmpb.Op_OP_RESOLVE, Namespace: "default", Key: change.Key, Token: d.Results[0].Record.Token,
+					Verdict: fsmpb.Verdict_VERDICT_NOT_APPLIED, Reason: "seen", Actor: "bob",
+				}
+				if d, _ = ts.node.Propose(b.Context(), []*fsm.Command{change}, 0); d.Results[0].Code != "" {
+					b.Fatal(d.Results[0].Code)
+				}
+			}
+			verdict := verdictOn("order-0001")
+			ts.postOp("resolve", verdict).wantStatus(200)
+			ts.reserveKey("order-0001", attemptB)
+			for b.Loop() {
+				ts.postOp("resolve", verdict).wantDetail("was already recorded")
+			}
+		})
 	}
 }

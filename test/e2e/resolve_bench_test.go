@@ -48,6 +48,10 @@ func (n *nodesAPI) makeUncertainKeys(round, keys int) {
 		}
 		n.batch(0, "outage", items)
 	}
+	n.awaitUncertainKeys(keys)
+}
+
+func (n *nodesAPI) awaitUncertainKeys(keys int) {
 	nodetest.Eventually(n.t, "all keys are uncertain", func() bool {
 		return strings.HasPrefix(string(n.get(0, "/v1/uncertain?limit=1").raw), fmt.Sprintf(`{"total":%d,`, keys))
 	})

@@ -16,7 +16,7 @@ import (
 // runCLI runs a command as the admin of the cluster, and gives all that it prints.
 func (n *nodesAPI) runCLI(args ...string) (code int, out string) {
 	n.t.Helper()
-	cmd := exec.Command(nodetest.BuildOnced(n.t), args...)
+	cmd := exec.Command(measuredOnced(n.t), args...)
 	cmd.Env = []string{"ONCED_ENDPOINTS=" + n.url(0) + "," + n.url(1) + "," + n.url(2)}
 	if n.folder != "" {
 		cmd.Env = append(cmd.Env, "ONCED_CA_FILE="+n.caFile(), "ONCED_TOKEN="+n.token)

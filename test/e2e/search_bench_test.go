@@ -32,9 +32,7 @@ var (
 // what a search costs 64 callers. It uses one node with a disk, so the node that searches also
 // decides every call. Run it with -benchtime 1x.
 func BenchmarkSearch(b *testing.B) {
-	port := strconv.Itoa(nodetest.FreePortBlock(b))
-	nodetest.Start(b, "dev", "--nodes", "1", "--port", port, "--data-dir", b.TempDir(), "-n", "shop,load", "-o", "json").WaitForLine("endpoints")
-	n := &searchBenchNode{b, "http://127.0.0.1:" + port}
+	n := startSearchBenchNode(b, measuredOnced(b))
 	records := *searchRecords
 
 	n.commitOrders(0, records/10)
@@ -65,8 +63,17 @@ func BenchmarkSearch(b *testing.B) {
 }
 
 type searchBenchNode struct {
-	b   *testing.B
-	url string
+	*nodesAPI
+	b     *testing.B
+	onced string
+}
+
+// startSearchBenchNode starts one node with a disk, and with the namespaces shop and load.
+func startSearchBenchNode(b *testing.B, onced string) *searchBenchNode {
+	port := nodetest.FreePortBlock(b)
+	nodetest.StartProgram(b, onced, "dev", "--nodes", "1", "--port", strconv.Itoa(port), "--data-dir", b.TempDir(),
+		"-n", "shop,load", "-o", "json").WaitForLine("endpoints")
+	return &searchBenchNode{&nodesAPI{t: b, port: [3]int{port}, http: http.DefaultClient}, b, onced}
 }
 
 // recordCounter counts the records in JSON, but for the few whose name two writes split.
@@ -78,8 +85,8 @@ func (c *recordCounter) Write(p []byte) (int, error) {
 }
 
 func (n *searchBenchNode) command(ctx context.Context, stdout io.Writer, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, nodetest.BuildOnced(n.b), args...)
-	cmd.Env, cmd.Stdout = []string{"ONCED_ENDPOINTS=" + n.url}, stdout
+	cmd := exec.CommandContext(ctx, n.onced, args...)
+	cmd.Env, cmd.Stdout = []string{"ONCED_ENDPOINTS=" + n.url(0)}, stdout
 	return cmd
 }
 
@@ -120,7 +127,7 @@ func (n *searchBenchNode) commitOrders(from, to int) {
 
 // batchForFencingTokens returns the fencing token of each operation.
 func (n *searchBenchNode) batchForFencingTokens(operations []string) (tokens []string, err error) {
-	r, err := http.NewRequest(http.MethodPost, n.url+"/v1/namespaces/shop/batch", strings.NewReader(`{"operations":[`+strings.Join(operations, ",")+`]}`))
+	r, err := http.NewRequest(http.MethodPost, n.url(0)+"/v1/namespaces/shop/batch", strings.NewReader(`{"operations":[`+strings.Join(operations, ",")+`]}`))
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +210,7 @@ func runWatchingMemory(cmd *exec.Cmd) (peak float64, err error) {
 
 // totalAllocatedBytes returns the bytes that the node has allocated on its heap since its start.
 func (n *searchBenchNode) totalAllocatedBytes() float64 {
-	response, err := http.Get(n.url + "/metrics")
+	response, err := http.Get(n.url(0) + "/metrics")
 	if err != nil {
 		n.b.Fatal(err)
 	}
