@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
@@ -68,7 +69,10 @@ func newGuardWithBlockingCluster(t *testing.T, rule gateway.Rule, asGateway bool
 	if asGateway {
 		g.handler = g.guard.ProxyToHandler(service)
 	}
-	t.Cleanup(func() { g.guard.Wait(context.Background()) })
+	t.Cleanup(func() {
+		g.guard.Wait(context.Background())
+		time.Sleep(time.Second) // a worker that became idle only after Wait ends by its timer
+	})
 	return g
 }
 

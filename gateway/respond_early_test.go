@@ -239,3 +239,21 @@ func TestRespondEarly_IsRefusedWhereItCannotApply(t *testing.T) {
 		}
 	}
 }
+
+// A large body is sent to the caller from the same bytes as to the cluster, and here at the same time.
+func TestRespondEarly_LargeBodyReachesTheCallerAndTheRecord(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		body := strings.Repeat(`{"line": "paid"}`+"\n", 6000)
+		g := newGuardWithBlockingCluster(t, respondingEarly(gateway.Rule{}), true,
+			func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }, func(*http.Request) bool { return false })
+
+		first, replay := g.startPost("order-0001", "{}"), g.startPost("order-0001", "{}")
+		g.callers.Wait()
+
+		assertOutcome(t, "the first response", first, "recording")
+		if first.Body.String() != body || replay.Body.String() != body {
+			t.Errorf("the response has %d bytes and its replay %d, want the service's %d", first.Body.Len(), replay.Body.Len(), len(body))
+		}
+	})
+}
