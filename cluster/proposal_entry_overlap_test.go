@@ -357,6 +357,42 @@ func TestOverlapCostsNoTimeAtFollowersWithSlowDisks(t *testing.T) {
 	})
 }
 
+// The follower then owes a sync for each call that is under way, at most one for each entry of the window.
+func TestAFollowerWhoseDiskTurnsSlowUnderAFullWindow(t *testing.T) {
+	t.Parallel()
+	const syncTime, every = 200 * time.Millisecond, regionsApart / storage.MaxEntriesUnderWay
+	for name, tt := range map[string]struct {
+		otherIsCutOff bool
+		slowestCall   time.Duration
+	}{
+		"delays no call beside a quick follower":       {false, 2 * regionsApart},
+		"delays calls by its debt if the other is off": {true, (storage.MaxEntriesUnderWay+1)*syncTime + 2*regionsApart},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withOverlappingLeader(t, 3, func(t *testing.T, fc *faultyCluster, leader *Node) {
+				slow := fc.nthFollowerIndex(1)
+				fc.setIsolated(fc.nthFollowerIndex(2), tt.otherIsCutOff)
+				time.AfterFunc(5*regionsApart, func() {
+					if got := uncommittedEntries(leader); got < storage.MaxEntriesUnderWay-1 {
+						t.Errorf("%d entries are under way when the disk turns slow, want a full window", got)
+					}
+					fc.faults[slow].syncDelay.Store(int64(syncTime))
+				})
+
+				if slowest := fc.slowestOfSteadyReserves(fc.leader, 200, every); slowest > tt.slowestCall {
+					t.Errorf("the slowest call took %v, want at most %v", slowest, tt.slowestCall)
+				}
+				last := leader.raft.Load().LastIndex()
+				time.Sleep((storage.MaxEntriesUnderWay + 3) * syncTime)
+				if has := fc.nodes[slow].raft.Load().LastIndex(); has < last {
+					t.Errorf("after its debt and a few more syncs, the follower has entry %d, want %d", has, last)
+				}
+				fc.assertLeaderUnchanged()
+			})
+		})
+	}
+}
+
 func TestLeadershipMovesUnderAFullWindowToAFollowerThatHasJustTurnedSlow(t *testing.T) {
 	withOverlappingLeader(t, 3, func(t *testing.T, fc *faultyCluster, leader *Node) {
 		var load sync.WaitGroup
