@@ -19,7 +19,7 @@
 #   scripts/chaos.sh matrix      about ten minutes: one node stays sick, in every way, and
 #                                writes must go on; as root; PARALLEL (6) cells at once
 #   scripts/chaos.sh matrix-ci   a minute: three of those cells: the leader's reads, syncs and port
-#   scripts/chaos.sh overlap     50 minutes: 300 faults and the matrix, while log entries overlap
+#   scripts/chaos.sh overlap     55 minutes: 340 faults and the matrix, while log entries overlap
 #                                as between distant nodes; as root
 #   scripts/chaos.sh far         two minutes with one node 300 ms away, under a steady load: its links
 #                                are reset, and 30 s later the near follower is killed; no root
@@ -207,6 +207,7 @@ matrix)
 overlap)
 	$root || { echo "chaos: power cuts and the matrix need root" >&2 && exit 2; }
 	need_root_tools
+	run overlap-zones 1m basic,oversleep,power mixed 40 --rest 100ms --link-delay 500us # a round trip of 1 ms
 	run overlap-power 1m power,disk mixed 80 --rest 100ms --link-delay 5ms
 	run overlap-five 1m basic,operate,commands mixed 80 --rest 100ms --link-delay 5ms --nodes 5
 	run overlap-regions 1m basic,operate,oversleep mixed 90 --rest 100ms --link-delay 20ms

@@ -37,7 +37,7 @@ retried. This needs an onced that was built with -tags chaos.
 --link-delay lasts for the whole run, and faults come on top of it. Opening a connection
 takes a round trip. The run fails if a write is acknowledged in less than a round trip. The
 flag needs three nodes, and the proxies: it excludes loss, linkdown and linkflap. Distant
-nodes let their log entries overlap. From 1ms, and with --force-overlap, the run fails if none did.
+nodes let their log entries overlap. From 500us, and with --force-overlap, the run fails if none did.
 
 With the fault far, n3 is 300 ms from the others for the whole run, the nodes have
 --raft-multiplier 6, and 250 further orders a second go through n1. The run fails if writes

@@ -13,7 +13,7 @@ const (
 	// forcedRoundTrip is how far apart the nodes believe they are, with Config.ForceOverlap.
 	forcedRoundTrip = 10 * time.Millisecond
 	// overlapsFromLinkDelay is a Config.LinkDelay at which the nodes are surely distant.
-	overlapsFromLinkDelay = time.Millisecond
+	overlapsFromLinkDelay = 500 * time.Microsecond
 	overlapPollInterval   = 500 * time.Millisecond
 )
 
