@@ -204,15 +204,20 @@ func (fc *faultyCluster) moveApart(roundTrip time.Duration) {
 	fc.t.Helper()
 	fc.net.setLongestDelay(0)
 	fc.net.setAllRoundTrips(roundTrip)
+	replaceKeptPings(fc.t.Context(), fc.runningNodes())
+	time.Sleep(pingEvery + 2*roundTrip)
+	fc.assertDistance(roundTrip)
+}
+
+// replaceKeptPings makes the nodes forget the round trips of their links as they were before.
+func replaceKeptPings(ctx context.Context, nodes []*Node) {
 	var pings sync.WaitGroup
-	for _, n := range fc.runningNodes() {
+	for _, n := range nodes {
 		for _, s := range slices.Repeat(n.peers.otherServers(), roundTripsKept) {
-			pings.Go(func() { n.peers.ping(fc.t.Context(), s) })
+			pings.Go(func() { n.peers.ping(ctx, s) })
 		}
 	}
 	pings.Wait()
-	time.Sleep(pingEvery + 2*roundTrip)
-	fc.assertDistance(roundTrip)
 }
 
 func (fc *faultyCluster) assertDistance(roundTrip time.Duration) {

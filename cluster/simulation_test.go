@@ -151,13 +151,16 @@ type simCluster struct {
 	faults   map[string]int
 
 	overlapped uint64 // entries of the nodes that have stopped
+
+	distantFrom time.Duration // Config.distantFrom
+	zonesSeen   zonesSeen
 }
 
 func newSimCluster(t *testing.T, seed int64) *simCluster {
 	return &simCluster{
 		t: t, rng: rand.New(rand.NewSource(seed)), net: newSimNet(seed), terms: map[uint64]uint64{}, voters: simVoters,
 		hashes: map[uint64]uint64{}, acked: map[string]string{}, granted: map[string]map[uint64]bool{},
-		freed: map[string]int{}, faults: map[string]int{},
+		freed: map[string]int{}, faults: map[string]int{}, distantFrom: beyondSimJitter,
 	}
 }
 
@@ -173,7 +176,7 @@ func (s *simCluster) openNode(x *simNode) {
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.clockOffset.Load())) },
 		Uptime: x.uptime, Logger: s.logger,
 		memory: x.disk, dial: s.net.dialerFrom(x.id + ":1"), wrapLogs: s.wrapLogs,
-		littleMemory: x.littleMemory, WitnessFile: x.witnessFile, distantFrom: beyondSimJitter,
+		littleMemory: x.littleMemory, WitnessFile: x.witnessFile, distantFrom: s.distantFrom,
 		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
 		onApplied: func(index, hash uint64) {
 			s.checkStateHash(x.id, index, hash)
@@ -432,6 +435,7 @@ func (s *simCluster) start() {
 // runWithFaultsAndVerify simulates for d with a fault every few seconds, then checks everything.
 func (s *simCluster) runWithFaultsAndVerify(d time.Duration) {
 	s.stores = newStoredEntryChecker(s)
+	s.distantFrom = defaultDistantFrom // so the jitter alone takes nodes that are together to both sides of it
 	s.start()
 	s.placeNodesAtRandom(true)
 
@@ -466,6 +470,9 @@ func (s *simCluster) runWithFaultsAndVerify(d time.Duration) {
 			s.faults["far"]++
 			s.checkNodesKeepUpWithOneFarAway()
 			end = end.Add(time.Since(began))
+		case !s.zonesSeen.all() && s.faults["zones"] < 5 || s.rng.Intn(20) == 0:
+			s.faults["zones"]++
+			s.injectFaultsBetweenZones()
 		default:
 			s.injectRandomFault()
 		}
@@ -552,7 +559,8 @@ var (
 // TestSimulation runs the product's own cluster in virtual time under faults: cuts
 // in one or both directions, resets, delays, crashes before and after each store
 // call, stops, wrong clocks, and outages that end with a snapshot. The distances between
-// the nodes are unequal, and change. Now and then one node is far away, and all must keep up under load.
+// the nodes are unequal, and change. Now and then they are just near or just distant, or one node is far
+// away, and all must keep up under load.
 //
 // A seed keeps three states in memory, with every response whose ttl is not over. So
 // give a seed of more than an hour a short -sim.ttl.
@@ -575,6 +583,9 @@ func TestSimulation(t *testing.T) {
 		if len(s.acked) == 0 || n == 0 || s.lapsed == 0 || s.large == 0 || s.overlapped == 0 || s.keptUp == 0 {
 			t.Errorf("the simulation had %d acknowledged outcomes, %d faults, %d ended leases, %d large entries, %d that overlapped, "+
 				"and %d checks of a far node; want some of each", len(s.acked), n, s.lapsed, s.large, s.overlapped, s.keptUp)
+		}
+		if !s.zonesSeen.all() {
+			t.Errorf("between zones, the simulation has seen %+v; want both", s.zonesSeen)
 		}
 		t.Logf("%d operations, %d of them undecided, %d acknowledged outcomes, %d entries (%d overlapped), %d messages cut off, faults %v",
 			s.ops, s.unknowns, len(s.acked), len(s.hashes), s.overlapped, s.net.dropped, s.faults)
