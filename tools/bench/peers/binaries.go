@@ -14,9 +14,10 @@ type binaries struct {
 	against             string // another build of onced, or ""
 }
 
-// The oldest versions that are compared. An older etcd is much slower, and would flatter onced.
+// The oldest versions that are compared. An older etcd is slower, and would flatter onced: before 3.7.3,
+// it sends its Raft messages in reverse order.
 const (
-	etcdVersion   = "3.7"
+	etcdVersion   = "3.7.3"
 	valkeyVersion = "9.1"
 )
 
@@ -54,17 +55,17 @@ func checkVersion(path, mark, least string) error {
 	if err != nil {
 		return fmt.Errorf("%s --version: %w", path, err)
 	}
-	if slices.Compare(majorAndMinor(parseVersion(said, mark)), majorAndMinor(least)) < 0 {
+	if slices.Compare(versionNumbers(parseVersion(said, mark)), versionNumbers(least)) < 0 {
 		return fmt.Errorf("%s has the version %q", path, parseVersion(said, mark))
 	}
 	return nil
 }
 
-// majorAndMinor returns zeros for a text that is no version.
-func majorAndMinor(version string) []int {
-	var major, minor int
-	_, _ = fmt.Sscanf(version, "%d.%d", &major, &minor)
-	return []int{major, minor}
+// versionNumbers returns zeros for a text that is no version.
+func versionNumbers(version string) []int {
+	var major, minor, patch int
+	_, _ = fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)
+	return []int{major, minor, patch}
 }
 
 // parseVersion returns the word after mark, or the whole text.

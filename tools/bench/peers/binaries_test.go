@@ -9,7 +9,7 @@ import (
 
 func TestOutdatedOrMissingPeerBinaryIsRefused(t *testing.T) {
 	for etcdRelease, accepted := range map[string]bool{
-		"3.4.23": false, "3.6.16": false, "unknown": false, "3.7.1": true, "3.10.0": true, "4.0.0-rc.1": true,
+		"3.4.23": false, "3.6.16": false, "unknown": false, "3.7.2": false, "3.7.3": true, "3.10.0": true, "4.0.0-rc.1": true,
 	} {
 		b := binaries{etcd: filepath.Join(t.TempDir(), "etcd")}
 		if err := os.WriteFile(b.etcd, []byte("#!/bin/sh\necho etcd Version: "+etcdRelease+"\necho Git SHA: 1\n"), 0o755); err != nil {
