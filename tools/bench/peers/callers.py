@@ -65,7 +65,7 @@ def by_redis() -> Callable[[str], Awaitable[Any]]:
 
 
 blocks = job["guard"] == "powertools" or job["guard"] == "onced" and (job["threads"] or job["callers"] == 1)
-guard: Callable[[str], Any]
+guard: Callable[..., Any]
 if document:
     guard = AsyncOnced().once(key="{key}")(work_on_document)
 elif job["guard"] == "onced":
