@@ -16,9 +16,10 @@ const (
 	smallestHeap = 4 << 20
 )
 
-// gcPercentForHeap returns the GOGC that leaves garbageAllowance. A large heap gets Go's default.
+// gcPercentForHeap returns the GOGC that leaves garbageAllowance. A large heap may grow by half: it is mostly
+// bodies, which have no pointers, and so cost the collector little.
 func gcPercentForHeap(live uint64) int {
-	return int(max(100, 100*garbageAllowance/max(live, smallestHeap)))
+	return int(max(50, 100*garbageAllowance/max(live, smallestHeap)))
 }
 
 // tuneGCPercent adjusts GOGC after each collection until ctx ends, unless the environment sets

@@ -37,7 +37,7 @@ func TestTuneGCPercent(t *testing.T) {
 	}
 	collectUntil("a small heap", func() bool { return percent() > 200 })
 	large := make([]byte, 2*garbageAllowance)
-	collectUntil("a large heap", func() bool { return percent() == 100 })
+	collectUntil("a large heap", func() bool { return percent() == 50 })
 	runtime.KeepAlive(large)
 	cancel()
 	nodetest.Receive(t, ended)
