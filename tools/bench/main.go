@@ -30,7 +30,7 @@ import (
 const usage = `usage: scripts/bench.sh PART... [FLAGS]
 
   peers     these parts, in 20 minutes: %s
-            They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql and nginx,
+            They need etcd 3.7.3 and Valkey 9.1 or newer, and Debian's postgresql and nginx,
             and the runtimes of scripts/require-runtimes.sh.
   documents processor time of the clients and the gateway for large JSON; it needs --against
   distance  latency beside etcd, with 0.3 to 40 ms between the nodes and slow syncs; 8 minutes.

@@ -28,17 +28,17 @@ func clientCPU(f measurement) float64   { return f.ClientCPU }
 func clientBytes(f measurement) float64 { return f.ClientBytes }
 
 var ratios = []ratioSpec{
-	{"guard", "rate, one caller, against etcd " + etcdVersion, rateOf, row{nameOnced, guard, 1}, row{nameEtcd, guard, 1}},
+	{"guard", "rate, one caller, against etcd", rateOf, row{nameOnced, guard, 1}, row{nameEtcd, guard, 1}},
 	{"guard", "rate, one caller, against Valkey with two replicas", rateOf, row{nameOnced, guard, 1}, row{nameReplicas, guard, 1}},
 	{"guard", "rate, one caller, against one Valkey node", rateOf, row{nameOnced, guard, 1}, row{nameValkey, guard, 1}},
 	{"guard", "rate, one caller, against PostgreSQL", rateOf, row{nameOnced, guard, 1}, row{namePostgres, guard, 1}},
-	{"guard", "rate, 64 callers, against etcd " + etcdVersion, rateOf, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}},
+	{"guard", "rate, 64 callers, against etcd", rateOf, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}},
 	{"guard", "rate, 64 callers, against Valkey with two replicas", rateOf, row{nameOnced, guard, 64}, row{nameReplicas, guard, 64}},
 	{"guard", "rate, 64 callers, against Valkey with two replicas, joined", rateOf, row{nameOnced, guard, 64}, row{nameReplicas, guardBatched, 64}},
 	{"guard", "rate, 64 callers, against one Valkey node", rateOf, row{nameOnced, guard, 64}, row{nameValkey, guard, 64}},
 	{"guard", "rate, 64 callers, against one Valkey node, joined", rateOf, row{nameOnced, guard, 64}, row{nameValkey, guardBatched, 64}},
 	{"guard", "rate, 64 callers, against PostgreSQL", rateOf, row{nameOnced, guard, 64}, row{namePostgres, guard, 64}},
-	{"guard", "rate, 256 callers, against etcd " + etcdVersion, rateOf, row{nameOnced, guard, 256}, row{nameEtcd, guard, 256}},
+	{"guard", "rate, 256 callers, against etcd", rateOf, row{nameOnced, guard, 256}, row{nameEtcd, guard, 256}},
 	{"guard", "rate, 256 callers, against Valkey with two replicas", rateOf, row{nameOnced, guard, 256}, row{nameReplicas, guard, 256}},
 	{"guard", "rate, 256 callers, against Valkey with two replicas, joined", rateOf, row{nameOnced, guard, 256}, row{nameReplicas, guardBatched, 256}},
 	{"guard", "rate, 256 callers, against one Valkey node", rateOf, row{nameOnced, guard, 256}, row{nameValkey, guard, 256}},
