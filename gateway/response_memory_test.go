@@ -17,6 +17,7 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // rehearsedCluster is a transport that passes calls to a cluster, and later repeats its responses. The
@@ -120,7 +121,8 @@ func TestALargeResponseIsInMemoryOnceWhileItWaits(t *testing.T) {
 					}
 					cluster.onCommit = checkLive("during its commit")
 					post(checkLive("for a slow caller"))
-					if _, allocated := heapBytes(); allocated-allocatedBefore > call.mostAllocated*float64(len(body)) {
+					// With the race detector, pools drop buffers, and growing a slice allocates twice.
+					if _, allocated := heapBytes(); !nodetest.RaceDetector && allocated-allocatedBefore > call.mostAllocated*float64(len(body)) {
 						t.Errorf("%s allocates %.2f times its body, want at most %.1f", call.name, (allocated-allocatedBefore)/float64(len(body)), call.mostAllocated)
 					}
 				}
