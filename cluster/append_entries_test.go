@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/onced/onced/cluster/internal/transport"
+	"github.com/onced/onced/cluster/internal/replication"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
@@ -88,7 +88,7 @@ func (c *testCluster) retryAppendUntilUnreachable(
 	c.t.Helper()
 	c.eventually("AppendEntries to a stopped node fails as unreachable", func() error {
 		err := from.net.RaftTransport().AppendEntries(id, addr, args, &raft.AppendEntriesResponse{})
-		var gone *transport.UnreachableError
+		var gone *replication.UnreachableError
 		if errors.As(err, &gone) {
 			return nil
 		}
@@ -219,7 +219,7 @@ func testFollowersCommitAnEntryWhileTheLeadersWriteHangs(t *testing.T) {
 
 // TestFollowersAreNotifiedOfACommitOnAnIdleCluster measures, in virtual time, how far a
 // follower of an idle cluster lags behind, and how long a strong read through it
-// takes. Both must be much less than transport.CommitTimeout, after which raft itself would
+// takes. Both must be much less than replication.CommitTimeout, after which raft itself would
 // send the commit index.
 func TestFollowersAreNotifiedOfACommitOnAnIdleCluster(t *testing.T) {
 	t.Parallel()

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
-	"github.com/onced/onced/cluster/internal/transport"
+	"github.com/onced/onced/cluster/internal/replication"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/nodetest"
@@ -182,7 +182,7 @@ func TestALeaderThatIsStuckInATransferHalts(t *testing.T) {
 			t.Error("the leader that is stuck in a transfer has not halted within a minute")
 		}
 		c.setIsolated((c.leader+1)%3, false)
-		time.Sleep(transport.RedialAtMost) // raft's transfer ends
+		time.Sleep(replication.RedialAtMost) // raft's transfer ends
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/onced/onced/cluster/internal/transport"
+	"github.com/onced/onced/cluster/internal/replication"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
@@ -105,7 +105,7 @@ func TestStatusCountsANodeForQuorumOnlyOnceItHasTheLog(t *testing.T) {
 		}
 		commitLargeResponses(t, leader.node, 6, time.Second)
 		end := leader.lastLogIndex()
-		time.Sleep(2 * transport.RedialAtMost)
+		time.Sleep(2 * replication.RedialAtMost)
 		if n := views.Load(); n > 0 {
 			t.Errorf("the leader has read its state %d times for a dead node", n)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/replication"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/handshake"
 	"github.com/onced/onced/internal/sleep"
@@ -37,6 +38,8 @@ type peerHandler func(ctx context.Context, from string, req *peerpb.Request) *pe
 // Network is the inter-node port of a node, for raft and peer connections in both
 // directions. Connection deadlines use the monotonic clock.
 type Network struct {
+	*replication.Sender // nil in a Network that only greets
+
 	cfg     Config
 	greeter Greeter
 	node    Node // nil in a Network that only greets
@@ -45,17 +48,12 @@ type Network struct {
 	layer      *raftStreamLayer
 	trans      raftTransport
 	handler    atomic.Pointer[peerHandler]
-	served     chan struct{}            // holds one token for each request under way
-	raftLog    sendWhileWritingLogStore // set before raft starts
-	followers  *Followers
-	commits    *CommitNotifier
+	served     chan struct{}     // holds one token for each request under way
 	handshakes handshake.Limiter // of TLS handshakes in both directions, so that they leave processors for heartbeats
 	dns        dnsCache
 
 	raftHandshakes latestHandshakes // of the raft connections that this node dials
 	spares         spareConns
-
-	silencedAt atomic.Pointer[time.Time] // when this leader last kept silent because of its disk
 
 	ctx    context.Context // ends when the network closes
 	cancel context.CancelFunc
@@ -84,12 +82,14 @@ func Open(cfg Config, node Node, logger *slog.Logger, hlog hclog.Logger) *Networ
 		served: make(chan struct{}, maxServed),
 		conns:  map[*trackedConn]struct{}{}, limit: maxAccepted,
 		links: map[string]*sharedPeerConnSlot{}, addresses: map[string]string{},
-		commits: newCommitNotifier(),
 	}
-	n.followers = n.commits.followers
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.layer = &raftStreamLayer{n: n, conns: make(chan net.Conn), done: make(chan struct{})}
 	n.trans = newRaftTransport(n.layer, hlog)
+	n.Sender = replication.NewSender(n.ctx, node, replication.Port{
+		Raft: n.trans.NetworkTransport, CallTimeout: raftTimeout,
+		AppendWithRetry: n.trans.appendWithRetry, StartGoroutine: n.startGoroutine,
+	})
 	n.startGoroutine(n.acceptLoop)
 	return n
 }
@@ -99,12 +99,6 @@ func Open(cfg Config, node Node, logger *slog.Logger, hlog hclog.Logger) *Networ
 func Greet(ctx context.Context, cfg Config, greeter Greeter, addr string) (*peerpb.HelloReply, error) {
 	n := &Network{cfg: cfg, greeter: greeter, ctx: ctx, conns: map[*trackedConn]struct{}{}}
 	return n.Handshake(ctx, addr)
-}
-
-// WasSilencedByDiskWithin reports whether this node has lately kept silent as leader because of its disk.
-func (n *Network) WasSilencedByDiskWithin(d time.Duration) bool {
-	at := n.silencedAt.Load()
-	return at != nil && time.Since(*at) <= d
 }
 
 // RaftTransport returns the transport for raft.

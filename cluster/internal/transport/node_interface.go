@@ -1,5 +1,6 @@
 // Package transport is the port between nodes: connections, TLS and frames, the calls of one
-// node to another, and raft's transport. Whom a node admits is decided by its Greeter.
+// node to another, and raft's transport. Whom a node admits is decided by its Greeter, and which
+// entries a leader sends by package replication.
 package transport
 
 import (
@@ -7,8 +8,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"github.com/onced/onced/cluster/internal/replication"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/pki"
 )
@@ -28,19 +28,9 @@ type Greeter interface {
 // Node is all that a Network knows of its node. The methods are called concurrently, from Open on.
 type Node interface {
 	Greeter
+	replication.Node
 	// Refuses returns why the node accepts no raft connection of the node id, or "".
 	Refuses(id string) string
-	// LeadsAt reports whether the node leads in term, with the server id at address.
-	LeadsAt(term uint64, id raft.ServerID, address raft.ServerAddress) bool
-	// Term returns raft's current term, or 0 before raft runs.
-	Term() uint64
-	// DiskStalls reports whether the node's disk has not responded in time.
-	DiskStalls() bool
-	// OverlapDistance returns the round trip to a majority if the node's entries may overlap, and otherwise 0.
-	OverlapDistance() time.Duration
-	// AppendLatency returns how long even the smallest append to the server id takes: a round trip, and a sync of
-	// its disk. It is 0 if that is unknown.
-	AppendLatency(id raft.ServerID) time.Duration
 }
 
 // Config has the settings of a Network. The fields mean what they do in package cluster.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/replication"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/lab/testio"
@@ -205,7 +206,7 @@ func TestPeerTLSVerifiesTheCalledNodesCertificate(t *testing.T) {
 			numberedFenceRequest(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
 			t.Errorf("call to a node without the right certificate: err = %v, want ErrNotSent with %q", err, want)
 		}
-		var gone *UnreachableError
+		var gone *replication.UnreachableError
 		if err := requestVote(t, nodes[0], nodes[1]); !errors.As(err, &gone) || !strings.Contains(err.Error(), want) {
 			t.Errorf("vote request to a node without the right certificate: err = %v, want an UnreachableError with %q",
 				err, want)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/cluster/internal/replication"
 )
 
 var errHandshakeUnderWay = errors.New("the handshake of an earlier request has not ended yet")
@@ -33,7 +35,7 @@ func (t raftTransport) requestAfterHandshake(target raft.ServerAddress, request 
 		select {
 		case <-ended:
 		case <-time.After(t.n.cfg.ElectionTimeout):
-			return &UnreachableError{errHandshakeUnderWay}
+			return &replication.UnreachableError{Err: errHandshakeUnderWay}
 		}
 	}
 	return retryOnBrokenConn(request)

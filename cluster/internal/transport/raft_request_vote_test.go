@@ -14,7 +14,7 @@ import (
 const testElectionTimeout = 200 * time.Millisecond
 
 // forEachVoteRequest runs test in virtual time, for votes and for pre-votes. Its leader is the candidate.
-func forEachVoteRequest(t *testing.T, test func(t *testing.T, l *replicationLink, request func() error)) {
+func forEachVoteRequest(t *testing.T, test func(t *testing.T, l *pipeLink, request func() error)) {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 	for name, request := range map[string]func(raftTransport, raft.ServerAddress) error{
 		"vote": func(tr raftTransport, to raft.ServerAddress) error {
@@ -26,7 +26,8 @@ func forEachVoteRequest(t *testing.T, test func(t *testing.T, l *replicationLink
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+			withPipeLink(t, func(t *testing.T, l *pipeLink) {
+				l.acceptRaftCalls()
 				l.leader.net.cfg.ElectionTimeout = testElectionTimeout
 				test(t, l, func() error { return request(l.leader.net.trans, raft.ServerAddress(l.follower.addr())) })
 			})
@@ -48,7 +49,7 @@ func (c slowHandshakeConn) Write(b []byte) (int, error) {
 }
 
 // slowDownHandshakes makes the leader's handshakes share one processor, on which each needs cost.
-func (l *replicationLink) slowDownHandshakes(cost time.Duration) {
+func (l *pipeLink) slowDownHandshakes(cost time.Duration) {
 	const slice = 10 * time.Millisecond
 	var computing atomic.Int64
 	dial := l.leader.net.cfg.Dial
@@ -67,7 +68,7 @@ func (l *replicationLink) slowDownHandshakes(cost time.Duration) {
 
 func TestCandidateGetsAVoteInTimeAlthoughHandshakesOutlastItsRounds(t *testing.T) {
 	t.Parallel()
-	forEachVoteRequest(t, func(t *testing.T, l *replicationLink, request func() error) {
+	forEachVoteRequest(t, func(t *testing.T, l *pipeLink, request func() error) {
 		l.slowDownHandshakes(l.leader.net.dialAndHelloTimeout() * 7 / 10)
 		var requests sync.WaitGroup
 		defer requests.Wait()
@@ -91,7 +92,7 @@ func TestCandidateGetsAVoteInTimeAlthoughHandshakesOutlastItsRounds(t *testing.T
 // The vote follows the pre-vote of its round as soon as other nodes have granted that.
 func TestVoteRequestIsSentIfAnEarlierHandshakeEndsWithinItsRound(t *testing.T) {
 	t.Parallel()
-	forEachVoteRequest(t, func(t *testing.T, l *replicationLink, request func() error) {
+	forEachVoteRequest(t, func(t *testing.T, l *pipeLink, request func() error) {
 		l.slowDownHandshakes(testElectionTimeout / 4)
 		var earlier sync.WaitGroup
 		defer earlier.Wait()
@@ -105,7 +106,7 @@ func TestVoteRequestIsSentIfAnEarlierHandshakeEndsWithinItsRound(t *testing.T) {
 
 func TestDialIntoACutLinkDelaysNoVoteOnceTheLinkIsBack(t *testing.T) {
 	t.Parallel()
-	forEachVoteRequest(t, func(t *testing.T, l *replicationLink, request func() error) {
+	forEachVoteRequest(t, func(t *testing.T, l *pipeLink, request func() error) {
 		var back atomic.Bool
 		dial := l.leader.net.cfg.Dial
 		l.leader.net.cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {

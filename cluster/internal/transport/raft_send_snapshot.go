@@ -44,7 +44,7 @@ func (t raftTransport) InstallSnapshot(
 	defer own.Close()
 	err := own.InstallSnapshot(id, target, args, resp, data)
 	if live && err == nil && resp.Success {
-		transfer.Installed(func() uint64 { return t.n.followers.CommitIndexes()[string(id)] })
+		transfer.Installed(func() uint64 { return t.n.Followers().CommitIndexes()[string(id)] })
 	}
 	return err
 }

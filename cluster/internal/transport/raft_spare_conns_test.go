@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/cluster/peerpb"
 )
 
-func (l *replicationLink) openSpareConns() {
+func (l *pipeLink) openSpareConns() {
 	l.t.Helper()
 	for synctest.Wait(); l.leader.net.LacksSpareConn(l.follower.addr()); synctest.Wait() {
 		if err := l.leader.net.OpenSpareConn(l.t.Context(), l.follower.addr()); err != nil {
@@ -21,7 +21,7 @@ func (l *replicationLink) openSpareConns() {
 	}
 }
 
-func (l *replicationLink) expectSpareConns(when string, want int) {
+func (l *pipeLink) expectSpareConns(when string, want int) {
 	l.t.Helper()
 	synctest.Wait()
 	if got := l.leader.net.spares.count(l.follower.addr()); got != want {
@@ -31,23 +31,29 @@ func (l *replicationLink) expectSpareConns(when string, want int) {
 
 func TestRaftTakesSpareConnsInsteadOfDialling(t *testing.T) {
 	t.Parallel()
-	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+	withPipeLink(t, func(t *testing.T, l *pipeLink) {
 		l.openSpareConns()
 		time.Sleep(time.Hour)
 		l.unreachable.Store(true)
-		l.leader.deposed.Store(true)
 		if err := l.leader.net.OpenSpareConn(t.Context(), l.follower.addr()); err == nil {
 			t.Error("a spare connection was opened while dials fail, want an error")
 		}
 
-		var results []func() appendResult
+		var results []chan bool
 		for range spareConnsWanted + 1 {
-			results = append(results, l.startAppend(raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1}))
+			succeeded := make(chan bool, 1)
+			results = append(results, succeeded)
+			go func() {
+				args := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: 2, PrevLogEntry: 1}
+				var resp raft.AppendEntriesResponse
+				err := l.leader.net.RaftTransport().AppendEntries("n2", raft.ServerAddress(l.follower.addr()), &args, &resp)
+				succeeded <- err == nil && resp.Success
+			}()
 			synctest.Wait()
 		}
-		l.acceptAllAppends()
-		for i, result := range results {
-			if got, want := result().success, i < spareConnsWanted; got != want {
+		l.acceptRaftCalls()
+		for i, succeeded := range results {
+			if got, want := <-succeeded, i < spareConnsWanted; got != want {
 				t.Errorf("concurrent call %d while dials fail: success = %t, want %t", i+1, got, want)
 			}
 		}
@@ -56,7 +62,7 @@ func TestRaftTakesSpareConnsInsteadOfDialling(t *testing.T) {
 
 func TestAVoteWithASpareConnWaitsForNoHandshake(t *testing.T) {
 	t.Parallel()
-	forEachVoteRequest(t, func(t *testing.T, l *replicationLink, request func() error) {
+	forEachVoteRequest(t, func(t *testing.T, l *pipeLink, request func() error) {
 		l.openSpareConns()
 		l.slowDownHandshakes(2 * testElectionTimeout)
 		go l.leader.net.OpenSpareConn(t.Context(), l.follower.addr())
@@ -72,7 +78,7 @@ func TestAVoteWithASpareConnWaitsForNoHandshake(t *testing.T) {
 
 func TestASpareConnThatTheOtherNodeClosesIsDropped(t *testing.T) {
 	t.Parallel()
-	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+	withPipeLink(t, func(t *testing.T, l *pipeLink) {
 		l.openSpareConns()
 		l.follower.net.CloseConnsFrom("n1")
 		l.expectSpareConns("after the other node has closed them", 0)
@@ -86,7 +92,7 @@ func TestASpareConnThatTheOtherNodeClosesIsDropped(t *testing.T) {
 // handshake shows that the node's data is old.
 func TestSpareConnsEndWithTheConnectionOfThePings(t *testing.T) {
 	t.Parallel()
-	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+	withPipeLink(t, func(t *testing.T, l *pipeLink) {
 		var pings net.Conn
 		dial := l.leader.net.cfg.Dial
 		l.leader.net.cfg.Dial = func(ctx context.Context, addr string) (c net.Conn, err error) {

@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"context"
@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxStreamCalls limits the calls without a reply. It is one for each entry that a leader may have under way,
+// MaxStreamCalls limits the calls without a reply. It is one for each entry that a leader may have under way,
 // so that no entry waits for a call. A follower that turns slow owes a sync for each.
-const maxStreamCalls = 16
+const MaxStreamCalls = 16
 
 // appendStream sends the entries that a leader makes in one term to one follower, in order and over one connection.
 // To a distant follower it has several calls under way. raft does not know of it: it makes its own call for
@@ -20,11 +20,11 @@ const maxStreamCalls = 16
 // raft's main goroutine calls offer, and its goroutine for the follower calls answerFromStream. The stream
 // has one goroutine that writes calls, and one that reads replies.
 type appendStream struct {
-	n   *Network
-	to  *follower
-	log raft.LogStore
-	ctx context.Context
-	end context.CancelFunc
+	sender *Sender
+	to     *follower
+	log    raft.LogStore
+	ctx    context.Context
+	end    context.CancelFunc
 
 	mu      sync.Mutex // guards all below; no other lock is taken under it
 	changed sync.Cond
@@ -42,13 +42,13 @@ type appendStream struct {
 }
 
 // startAppendStream starts a stream behind what to has acknowledged. The caller holds the lock of Followers.
-func startAppendStream(n *Network, to *follower, log raft.LogStore) *appendStream {
+func startAppendStream(sender *Sender, to *follower, log raft.LogStore) *appendStream {
 	has := to.acked.PrevLogEntry
-	s := &appendStream{n: n, to: to, log: log, next: to.acked, offered: has, stored: has, storeTime: raftTimeout}
+	s := &appendStream{sender: sender, to: to, log: log, next: to.acked, offered: has, stored: has, storeTime: sender.port.CallTimeout}
 	s.changed.L = &s.mu
-	s.ctx, s.end = context.WithCancel(n.ctx)
+	s.ctx, s.end = context.WithCancel(sender.ctx)
 	context.AfterFunc(s.ctx, func() { s.update(func() { s.newest = nil }) })
-	if !n.startGoroutine(s.writeCalls) {
+	if !sender.port.StartGoroutine(s.writeCalls) {
 		s.end()
 	}
 	return s
@@ -98,18 +98,18 @@ func (s *appendStream) answerFromStream(args *raft.AppendEntriesRequest, resp *r
 
 func (s *appendStream) writeCalls() {
 	defer s.end()
-	conn, err := s.n.trans.NetworkTransport.AppendEntriesPipeline(s.to.id, s.to.target)
+	conn, err := s.sender.port.Raft.AppendEntriesPipeline(s.to.id, s.to.target)
 	if err != nil {
 		return
 	}
 	context.AfterFunc(s.ctx, func() { _ = conn.Close() })
-	if !s.n.startGoroutine(func() { s.readReplies(conn) }) {
+	if !s.sender.port.StartGoroutine(func() { s.readReplies(conn) }) {
 		return
 	}
 
 	for {
 		args, newest, ok := s.awaitNextCall()
-		if !ok || s.n.node.DiskStalls() {
+		if !ok || s.sender.node.DiskStalls() {
 			return
 		}
 		if args.Entries = s.entriesAfter(args.PrevLogEntry, newest); len(args.Entries) == 0 {
@@ -143,13 +143,13 @@ func (s *appendStream) awaitNextCall() (args raft.AppendEntriesRequest, newest [
 // queue there, while the entries that wait here share one call.
 func (s *appendStream) callLimit() int {
 	inOneRoundTrip := (s.distance + s.storeTime - 1) / s.storeTime
-	return min(1+int(inOneRoundTrip), maxStreamCalls)
+	return min(1+int(inOneRoundTrip), MaxStreamCalls)
 }
 
 // entriesAfter returns the entries of a call, from the log and then from newest. It returns none if the log has one
 // of another term: this node may no longer lead, and then that can be another leader's.
 func (s *appendStream) entriesAfter(prev uint64, newest []*raft.Log) (entries []*raft.Log) {
-	bytes, limit := 0, s.n.entryLimit(s.to)
+	bytes, limit := 0, s.sender.entryLimit(s.to)
 	for index := prev + 1; index <= newest[len(newest)-1].Index && len(entries) < limit && bytes <= maxAppendBytes+bytesBehindFirstEntry; index++ {
 		var l raft.Log // a copy: the original is part of a proposal's future, and would keep its results in memory
 		if index >= newest[0].Index {
@@ -183,10 +183,10 @@ func (s *appendStream) readReplies(conn raft.AppendPipeline) {
 			if resp := call.Response(); call.Error() != nil || !resp.Success || resp.Term != s.to.term {
 				return
 			}
-			s.n.followers.recordAck(s.to, call.Request())
+			s.sender.followers.recordAck(s.to, call.Request())
 			s.update(func() { s.recordReply(call.Request().Entries, call.Start()) })
 		case <-check.C:
-			if !s.n.node.LeadsAt(s.to.term, s.to.id, s.to.target) {
+			if !s.sender.node.LeadsAt(s.to.term, s.to.id, s.to.target) {
 				return
 			}
 		case <-s.ctx.Done():

@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import "github.com/hashicorp/raft"
 
@@ -17,14 +17,14 @@ import "github.com/hashicorp/raft"
 // term: raft steps down when a write fails, and nobody leads twice in one term.
 type sendWhileWritingLogStore struct {
 	raft.LogStore
-	n       *Network
+	sender  *Sender
 	running func() *raft.Raft
 }
 
 // NewParallelLogStore returns the log store for raft. Call it before raft starts. running returns nil until then.
-func (n *Network) NewParallelLogStore(logs raft.LogStore, running func() *raft.Raft) raft.LogStore {
-	n.raftLog = sendWhileWritingLogStore{logs, n, running}
-	return n.raftLog
+func (s *Sender) NewParallelLogStore(logs raft.LogStore, running func() *raft.Raft) raft.LogStore {
+	s.raftLog = sendWhileWritingLogStore{logs, s, running}
+	return s.raftLog
 }
 
 // lastWrittenIndex returns the last entry whose write has returned, or 0 before raft runs. The store may already
@@ -57,8 +57,8 @@ func (s sendWhileWritingLogStore) sendBeforeWrite(logs []*raft.Log) {
 		}
 	}
 
-	start := func(to *follower) *appendStream { return startAppendStream(s.n, to, s.LogStore) }
-	for _, stream := range s.n.followers.streamsFor(logs[0], start) {
-		stream.offer(logs, commit, s.n.node.OverlapDistance())
+	start := func(to *follower) *appendStream { return startAppendStream(s.sender, to, s.LogStore) }
+	for _, stream := range s.sender.followers.streamsFor(logs[0], start) {
+		stream.offer(logs, commit, s.sender.node.OverlapDistance())
 	}
 }

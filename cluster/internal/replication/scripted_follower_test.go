@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"context"
@@ -11,18 +11,29 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/internal/lab/linkdelay"
 	"github.com/onced/onced/internal/lab/testio"
 )
 
+// Network is what the tests use of a transport.Network.
+type Network struct {
+	*Sender
+	RaftTransport func() raft.Transport
+	Close         func()
+}
+
+// OpenNetwork opens the real transport, so that the tests also cover the Port that it provides. Package transport
+// imports this one, so only an external test file can import it: transport_test.go sets this variable.
+var OpenNetwork func(id, addr string, node Node, port net.Listener, dial func(context.Context, string) (net.Conn, error)) Network
+
+const transportCallTimeout = 10 * time.Second // its Port.CallTimeout
+
 // replicationLink joins the leader n1 and the follower n2 by pipes, in virtual time.
 type replicationLink struct {
-	t        *testing.T
-	leader   *switchableNode
-	follower *testNode
+	t                *testing.T
+	leader, follower *switchableNode
 
 	unreachable atomic.Bool   // dials fail
 	appends     chan raft.RPC // what a scripted follower has received, and the test has not yet taken
@@ -30,12 +41,16 @@ type replicationLink struct {
 
 // switchableNode is a node whose disk and leadership the test controls.
 type switchableNode struct {
-	*testNode
+	id  string
+	net Network
+
 	stalled, deposed atomic.Bool
 	distance         atomic.Int64
 	appendLatency    atomic.Int64
 	term             atomic.Uint64
 }
+
+func (n *switchableNode) addr() string { return n.id + ":1" }
 
 func (n *switchableNode) Term() uint64 { return n.term.Load() }
 
@@ -53,12 +68,11 @@ func (n *switchableNode) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool
 
 func newReplicationLink(t *testing.T) *replicationLink {
 	port := testio.NewPipeListener()
-	leader, follower := &switchableNode{testNode: newNodeOnListener(testio.NewPipeListener(), "n1")}, newNodeOnListener(port, "n2")
+	leader, follower := &switchableNode{id: "n1"}, &switchableNode{id: "n2"}
 	l := &replicationLink{t: t, leader: leader, follower: follower, appends: make(chan raft.RPC, 16)}
 
-	leader.cfg.PeerAdvertise, follower.cfg.PeerAdvertise = "n1:1", "n2:1"
-	follower.cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-	leader.cfg.Dial = func(_ context.Context, addr string) (net.Conn, error) {
+	refuse := func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
+	dial := func(_ context.Context, addr string) (net.Conn, error) {
 		if l.unreachable.Load() || addr != follower.addr() {
 			return nil, syscall.ECONNREFUSED
 		}
@@ -67,9 +81,9 @@ func newReplicationLink(t *testing.T) *replicationLink {
 		return bufferWrites(near), nil
 	}
 
-	follower.openNetwork()
+	follower.net = OpenNetwork(follower.id, follower.addr(), follower, port, refuse)
 	t.Cleanup(follower.net.Close)
-	leader.net = Open(leader.cfg, leader, leader.log, hclog.NewNullLogger())
+	leader.net = OpenNetwork(leader.id, leader.addr(), leader, testio.NewPipeListener(), dial)
 	t.Cleanup(leader.net.Close)
 	return l
 }
@@ -191,13 +205,12 @@ func (l *replicationLink) startAppend(args raft.AppendEntriesRequest) func() app
 }
 
 // startRaft runs raft on n, with entry 1 of term 1 in its log. raft's own timers send only heartbeats.
-func (l *replicationLink) startRaft(n *testNode, logs raft.LogStore) *raft.Raft {
+func (l *replicationLink) startRaft(n *switchableNode, logs raft.LogStore) *raft.Raft {
 	l.t.Helper()
-	conf, stable, snaps := raftConfigWithLongTimeouts(n.cfg.NodeID), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
-	conf.CommitTimeout = time.Hour
+	conf, stable, snaps := raftConfigWithLongTimeouts(n.id), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 	var running atomic.Pointer[raft.Raft]
 	logs = n.net.NewParallelLogStore(logs, running.Load)
-	members := raftConfigurationOf([]*testNode{l.leader.testNode, l.follower})
+	members := raftConfigurationOf(l.leader, l.follower)
 	if err := raft.BootstrapCluster(conf, logs, stable, snaps, n.net.RaftTransport(), members); err != nil {
 		l.t.Fatal(err)
 	}
@@ -220,7 +233,7 @@ func (l *replicationLink) startRaft(n *testNode, logs raft.LogStore) *raft.Raft 
 func (l *replicationLink) electLeader() (*raft.Raft, *holdableLogStore) {
 	l.t.Helper()
 	disk := &holdableLogStore{LogStore: raft.NewInmemStore(), result: make(chan error), stop: l.t.Context().Done()}
-	r := l.startRaft(l.leader.testNode, disk)
+	r := l.startRaft(l.leader, disk)
 
 	disk.holdNextWrite() // or it would race with raft's first call
 	startElection(l.t, r)

@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"slices"
@@ -59,7 +59,7 @@ func TestEntryLimitIsBoundedBesideADiskThatHangs(t *testing.T) {
 	t.Parallel()
 	node := &switchableNode{}
 	node.appendLatency.Store(int64(time.Hour))
-	if got := (&Network{node: node}).entryLimit(&follower{}); got != 10_064 {
+	if got := (&Sender{node: node}).entryLimit(&follower{}); got != 10_064 {
 		t.Errorf("entry limit at a latency of an hour = %d, want 10064", got)
 	}
 }

@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"sync"
@@ -40,7 +40,7 @@ type follower struct {
 }
 
 // Followers returns what knows the followers' acknowledgements.
-func (n *Network) Followers() *Followers { return n.followers }
+func (s *Sender) Followers() *Followers { return s.followers }
 
 // findOrAdd returns the follower that a call in term goes to.
 func (fs *Followers) findOrAdd(id raft.ServerID, target raft.ServerAddress, term uint64) *follower {

@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"context"
@@ -48,7 +48,7 @@ func newCommitNotifier() *CommitNotifier {
 }
 
 // Commits returns what sends the commit index to the followers.
-func (n *Network) Commits() *CommitNotifier { return n.commits }
+func (s *Sender) Commits() *CommitNotifier { return s.commits }
 
 // OnProposal reports a next entry, which will carry the commit index.
 func (c *CommitNotifier) OnProposal() { c.later.Stop() }
@@ -111,10 +111,10 @@ func (c *CommitNotifier) finishNotification(f *follower, commit uint64, ok bool)
 // NotifyCommitIndex sends the commit index to the followers when an entry has had
 // no successor for commitQuiet. A successor would have carried it. entries
 // returns how many the node has proposed.
-func (n *Network) NotifyCommitIndex(ctx context.Context, r *raft.Raft, entries func() uint64) {
+func (s *Sender) NotifyCommitIndex(ctx context.Context, r *raft.Raft, entries func() uint64) {
 	for {
 		select {
-		case <-n.commits.wake:
+		case <-s.commits.wake:
 		case <-ctx.Done():
 			return
 		}
@@ -133,8 +133,8 @@ func (n *Network) NotifyCommitIndex(ctx context.Context, r *raft.Raft, entries f
 		if r.State() != raft.Leader {
 			continue
 		}
-		for to, args := range n.commits.prepareDueNotifications(term, commit) {
-			if !n.startGoroutine(func() { n.trans.sendCommitIndex(to, args) }) {
+		for to, args := range s.commits.prepareDueNotifications(term, commit) {
+			if !s.port.StartGoroutine(func() { s.sendCommitIndex(to, args) }) {
 				return
 			}
 		}
@@ -143,11 +143,11 @@ func (n *Network) NotifyCommitIndex(ctx context.Context, r *raft.Raft, entries f
 
 // sendCommitIndex sends one message of CommitNotifier. It ignores the reply, which raft's own
 // calls handle.
-func (t raftTransport) sendCommitIndex(to *follower, args *raft.AppendEntriesRequest) {
+func (s *Sender) sendCommitIndex(to *follower, args *raft.AppendEntriesRequest) {
 	err := errStalledDisk
 	var resp raft.AppendEntriesResponse
-	if !t.n.node.DiskStalls() {
-		err = t.NetworkTransport.AppendEntries(to.id, to.target, args, &resp)
+	if !s.node.DiskStalls() {
+		err = s.port.Raft.AppendEntries(to.id, to.target, args, &resp)
 	}
-	t.n.commits.finishNotification(to, args.LeaderCommitIndex, err == nil && resp.Success)
+	s.commits.finishNotification(to, args.LeaderCommitIndex, err == nil && resp.Success)
 }

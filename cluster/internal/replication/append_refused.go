@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"errors"
@@ -19,18 +19,18 @@ var errEntriesRefused = errors.New("the follower cannot store the entries")
 // entry back each time, out of the log that is kept for the follower, and then send the whole state.
 // After an error it pauses for up to 10 s. So it gets an error and an empty success in turn: the
 // error makes it look for newer entries, and the success resets the pause.
-func (t raftTransport) handleFollowerStoreFailure(
+func (s *Sender) handleFollowerStoreFailure(
 	id raft.ServerID, args *raft.AppendEntriesRequest, reply *raft.AppendEntriesResponse,
 ) error {
 	if len(args.Entries) == 0 || reply.Term > args.Term || reply.NoRetryBackoff {
 		return nil // it has another log, or another leader
 	}
-	_ = sleep.For(t.n.ctx, refusedPause)
-	if _, again := t.n.followers.refused.LoadAndDelete(id); again {
+	_ = sleep.For(s.ctx, refusedPause)
+	if _, again := s.followers.refused.LoadAndDelete(id); again {
 		args.Entries = nil // raft counts what is left here as stored
 		reply.Success = true
 		return nil
 	}
-	t.n.followers.refused.Store(id, true)
+	s.followers.refused.Store(id, true)
 	return errEntriesRefused
 }

@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"errors"
@@ -92,7 +92,7 @@ func TestOnlyALeadersOwnCommandsAreSentEarly(t *testing.T) {
 	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
 		r, disk := l.electLeader()
 		send := func(r *raft.Raft, logs []*raft.Log) {
-			sendWhileWritingLogStore{disk, l.leader.net, func() *raft.Raft { return r }}.sendBeforeWrite(logs)
+			sendWhileWritingLogStore{disk, l.leader.net.Sender, func() *raft.Raft { return r }}.sendBeforeWrite(logs)
 		}
 		command := &raft.Log{Index: 3, Term: 2}
 		for name, logs := range map[string][]*raft.Log{

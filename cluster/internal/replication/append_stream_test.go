@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"errors"
@@ -96,8 +96,8 @@ func TestTheStreamHasOnlyAsManyCallsUnderWayAsKeepTheFollowerBusy(t *testing.T) 
 		"a near follower": {0, ms, 1},
 		"zones":           {2 * ms, 2 * ms, 2},
 		"far zones":       {10 * ms, 4 * ms, 4},
-		"regions":         {regionsApart, 2 * ms, maxStreamCalls},
-		"no time at all":  {regionsApart, 0, maxStreamCalls},
+		"regions":         {regionsApart, 2 * ms, MaxStreamCalls},
+		"no time at all":  {regionsApart, 0, MaxStreamCalls},
 		"a slow disk":     {regionsApart, 60 * ms, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -226,7 +226,7 @@ func TestRaftWaitsForNoStreamThatHasLostItsPurpose(t *testing.T) {
 	}{
 		"the follower moves or leaves": {func(l *replicationLink) { l.leader.deposed.Store(true) }, maxFollowerSilence},
 		"its disk is replaced":         {func(l *replicationLink) { l.leader.net.Followers().Forget("n2") }, 0},
-		"no reply comes":               {func(*replicationLink) {}, raftTimeout},
+		"no reply comes":               {func(*replicationLink) {}, transportCallTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withScriptedFollower(t, func(t *testing.T, l *replicationLink) {

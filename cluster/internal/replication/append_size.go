@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"time"
@@ -9,7 +9,7 @@ import (
 // How many entries one call to a follower carries.
 
 const (
-	maxAppendBytes = 1 << 20 // in one call, which must cross a slow link within raftTimeout
+	maxAppendBytes = 1 << 20 // in one call, which must cross a slow link within Port.CallTimeout
 	// bytesBehindFirstEntry always fit behind the first entry of a call, however large that is. A follower with
 	// a full disk takes that entry only together with a later one that frees space.
 	bytesBehindFirstEntry = 128 << 10
@@ -22,23 +22,23 @@ const (
 // entryLimit returns how many entries a call to a follower may carry. The limit grows with the time that any call
 // takes, so a far or slow follower gets entries faster than the leader makes them. A near follower gets no larger
 // calls, because it responds to no heartbeat while it applies one.
-func (n *Network) entryLimit(to *follower) int {
-	return raftAppendEntries + int(min(n.node.AppendLatency(to.id), time.Second)/timePerEntry)
+func (s *Sender) entryLimit(to *follower) int {
+	return raftAppendEntries + int(min(s.node.AppendLatency(to.id), time.Second)/timePerEntry)
 }
 
 // addEntriesForCatchUp adds further entries of the leader's log to a call that raft has filled to its own limit.
 // Unlike a stream, it also takes entries of earlier terms, as raft does.
-func (n *Network) addEntriesForCatchUp(to *follower, args *raft.AppendEntriesRequest) error {
+func (s *Sender) addEntriesForCatchUp(to *follower, args *raft.AppendEntriesRequest) error {
 	// A follower with another log or a full disk refuses call after call.
-	if len(args.Entries) < raftAppendEntries || !n.followers.acceptsAppends(to) {
+	if len(args.Entries) < raftAppendEntries || !s.followers.acceptsAppends(to) {
 		return nil
 	}
 
 	index, bytes := args.Entries[len(args.Entries)-1].Index+1, dataBytes(args.Entries)
-	last := min(n.raftLog.lastWrittenIndex(), args.PrevLogEntry+uint64(n.entryLimit(to)))
+	last := min(s.raftLog.lastWrittenIndex(), args.PrevLogEntry+uint64(s.entryLimit(to)))
 	for ; index <= last && bytes < maxAppendBytes; index++ {
 		l := new(raft.Log)
-		if n.raftLog.GetLog(index, l) != nil {
+		if s.raftLog.GetLog(index, l) != nil {
 			break // raft's next call meets the failure
 		}
 		if bytes += len(l.Data); bytes <= maxAppendBytes {
@@ -46,7 +46,7 @@ func (n *Network) addEntriesForCatchUp(to *follower, args *raft.AppendEntriesReq
 		}
 	}
 
-	if args.Term < n.node.Term() { // the next leader may have rewritten the log meanwhile
+	if args.Term < s.node.Term() { // the next leader may have rewritten the log meanwhile
 		return errTermEnded
 	}
 	return nil

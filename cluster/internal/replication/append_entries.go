@@ -1,4 +1,4 @@
-package transport
+package replication
 
 import (
 	"errors"
@@ -23,32 +23,32 @@ var (
 
 // UnreachableError means that a raft connection could not be opened. Nothing of the call was
 // sent.
-type UnreachableError struct{ err error }
+type UnreachableError struct{ Err error }
 
-func (e *UnreachableError) Error() string { return e.err.Error() }
-func (e *UnreachableError) Unwrap() error { return e.err }
+func (e *UnreachableError) Error() string { return e.Err.Error() }
+func (e *UnreachableError) Unwrap() error { return e.Err }
 
 const appendsFor = 250 * time.Millisecond // then raft learns how far the follower has got
 
-// AppendEntries implements raft.Transport. raft passes up to 64 entries of any size, and a follower that lacks more
+// AppendEntries is that of raft.Transport. raft passes up to 64 entries of any size, and a follower that lacks more
 // may get more. The entries are sent in calls of limited bytes. In the end args has those that the
 // follower has stored, because raft counts them there.
-func (t raftTransport) AppendEntries(
+func (s *Sender) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if isHeartbeat(args) {
-		return t.appendEntriesOnce(id, target, args, resp)
+		return s.appendEntriesOnce(id, target, args, resp)
 	}
 	// raft's goroutine for a follower outlives its term, and may then have read some of args from the next leader's log.
-	if args.Term < t.n.node.Term() {
+	if args.Term < s.node.Term() {
 		return errTermEnded
 	}
 
-	to := t.n.followers.findOrAdd(id, target, args.Term)
-	if stream := t.n.followers.streamTo(to); stream != nil && stream.answerFromStream(args, resp) {
+	to := s.followers.findOrAdd(id, target, args.Term)
+	if stream := s.followers.streamTo(to); stream != nil && stream.answerFromStream(args, resp) {
 		return nil
 	}
-	if err := t.n.addEntriesForCatchUp(to, args); err != nil {
+	if err := s.addEntriesForCatchUp(to, args); err != nil {
 		return err
 	}
 
@@ -59,12 +59,12 @@ func (t raftTransport) AppendEntries(
 		part.LeaderCommitIndex = min(args.LeaderCommitIndex, part.PrevLogEntry+uint64(len(part.Entries)))
 
 		var reply raft.AppendEntriesResponse
-		if err := t.appendEntriesWithRedial(to, &part, &reply); err != nil || !reply.Success {
+		if err := s.appendEntriesWithRedial(to, &part, &reply); err != nil || !reply.Success {
 			if sent > 0 && reply.Term <= args.Term {
 				break // raft's next call meets the failure
 			}
 			if err == nil {
-				err = t.handleFollowerStoreFailure(id, args, &reply)
+				err = s.handleFollowerStoreFailure(id, args, &reply)
 			}
 			*resp = reply
 			return err
@@ -92,17 +92,17 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 // the quorum, every write waits that long. The redialling ends when this node no
 // longer leads, or when the follower has another address. Heartbeats fail at once,
 // as raft expects: their pauses are short.
-func (t raftTransport) appendEntriesWithRedial(to *follower, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (s *Sender) appendEntriesWithRedial(to *follower, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for began := time.Now(); ; {
-		err := t.appendEntriesOnce(to.id, to.target, args, resp)
+		err := s.appendEntriesOnce(to.id, to.target, args, resp)
 		if err == nil && resp.Success {
-			t.n.followers.recordAck(to, args)
+			s.followers.recordAck(to, args)
 		}
 		var gone *UnreachableError
 		if !errors.As(err, &gone) || time.Since(began) > RedialAtMost {
 			return err
 		}
-		if !t.n.node.LeadsAt(to.term, to.id, to.target) || sleep.For(t.n.ctx, redialEvery) != nil {
+		if !s.node.LeadsAt(to.term, to.id, to.target) || sleep.For(s.ctx, redialEvery) != nil {
 			return err
 		}
 	}
@@ -111,12 +111,12 @@ func (t raftTransport) appendEntriesWithRedial(to *follower, args *raft.AppendEn
 // appendEntriesOnce makes one call. A leader whose disk does not respond sends nothing. Its heartbeats would keep
 // the others from electing a leader that works (hashicorp/raft#503). If the disk comes back in time, the node
 // goes on as a follower.
-func (t raftTransport) appendEntriesOnce(
+func (s *Sender) appendEntriesOnce(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	if t.n.node.DiskStalls() {
-		t.n.silencedAt.Store(new(time.Now()))
+	if s.node.DiskStalls() {
+		s.silencedAt.Store(new(time.Now()))
 		return errStalledDisk
 	}
-	return retryOnBrokenConn(func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
+	return s.port.AppendWithRetry(id, target, args, resp)
 }
