@@ -29,8 +29,8 @@ type limitedCapacityCluster struct {
 	inFlight, maxInFlight int // requests, each of which needs a connection
 }
 
-// Propose drops a request whose time is over before its turn, as a leader does.
-func (l *limitedCapacityCluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+// ProposeForCaller drops a request whose time is over before its turn, as a leader does.
+func (l *limitedCapacityCluster) ProposeForCaller(ctx context.Context, basis fsm.Basis, cmds []*fsm.Command, o fsm.ProposeOptions) (*fsm.Decision, error) {
 	select {
 	case l.deciding <- struct{}{}:
 	case <-ctx.Done():
@@ -38,7 +38,7 @@ func (l *limitedCapacityCluster) Propose(ctx context.Context, cmds []*fsm.Comman
 	}
 	time.Sleep(time.Duration(len(cmds)) * time.Duration(l.costPerCommand.Load()))
 	<-l.deciding
-	return l.batchingFixture.Propose(ctx, cmds, wait)
+	return l.batchingFixture.ProposeForCaller(ctx, basis, cmds, o)
 }
 
 func (l *limitedCapacityCluster) RoundTrip(req *http.Request) (*http.Response, error) {

@@ -109,7 +109,7 @@ func (c *farNodeCluster) resetFarLink() {
 }
 
 func (c *farNodeCluster) moveLeaderToNearFollower() {
-	if err := c.nodes[c.leader].MoveLeader(c.t.Context(), c.members[c.near].ID); err != nil {
+	if err := c.nodes[c.leader].MoveLeader(c.t.Context(), fsm.Basis{}, c.members[c.near].ID); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -33,7 +34,7 @@ func withAvoidingLeader(t *testing.T, willing []string, f func(t *testing.T, fc 
 
 func (fc *faultyCluster) moveLeaderTo(i int) {
 	fc.t.Helper()
-	if err := fc.nodes[fc.leaderIndex()].MoveLeader(fc.t.Context(), fc.members[i].ID); err != nil {
+	if err := fc.nodes[fc.leaderIndex()].MoveLeader(fc.t.Context(), fsm.Basis{}, fc.members[i].ID); err != nil {
 		fc.t.Fatal(err)
 	}
 	fc.leader, fc.leaderTerm = fc.leaderIndex(), fc.nodes[i].raft.Load().CurrentTerm()

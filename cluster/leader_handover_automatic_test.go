@@ -119,7 +119,7 @@ func TestAStoppedMovedOrDrainedLeaderPicksTheHealthierSuccessor(t *testing.T) {
 	for nodes, successor := range map[string]int{"well tight short": 1, "well keyless tight": 2} {
 		for how, leave := range map[string]func(fc *faultyCluster, n *Node){
 			"a stop": func(fc *faultyCluster, n *Node) { n.handOverBeforeShutdown(fc.t.Context()) },
-			"a move": func(fc *faultyCluster, n *Node) { _ = n.MoveLeader(fc.t.Context(), "") },
+			"a move": func(fc *faultyCluster, n *Node) { _ = n.MoveLeader(fc.t.Context(), fsm.Basis{}, "") },
 			"a drain": func(fc *faultyCluster, n *Node) {
 				mustProposeUnrefused(fc.t, n, &fsm.Command{
 					Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: n.ID()}, Hold: true,
@@ -155,7 +155,7 @@ func TestHandoverFallsBackIfTheHealthiestNodeHangs(t *testing.T) {
 		fc.injectDiskAndKeyringFaults("well well tight")
 		fc.faults[fc.nthFollowerIndex(1)].applyGate.shut()
 		fc.timedReserveOfNewKey(fc.leader)
-		if err := fc.nodes[fc.leader].MoveLeader(t.Context(), ""); err != nil ||
+		if err := fc.nodes[fc.leader].MoveLeader(t.Context(), fsm.Basis{}, ""); err != nil ||
 			!fc.nodes[fc.nthFollowerIndex(2)].isLeader() {
 			t.Errorf("moving the leader while the best follower hangs: %v, and %s leads; want the other follower",
 				err, fc.nodes[fc.leader].Leader())

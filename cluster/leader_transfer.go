@@ -174,12 +174,12 @@ func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
 
 // MoveLeader makes the leader hand over to the node to, or to the best one if to is
 // empty. It succeeds once this node knows that such a node leads.
-func (n *Node) MoveLeader(ctx context.Context, to string) error {
+func (n *Node) MoveLeader(ctx context.Context, basis fsm.Basis, to string) error {
 	if wait := n.logTimeWatcher.describeLeadersWait(); wait != "" { // a transfer needs an entry
 		return leaderMoveError(idem.AppliedNo, wait)
 	}
 	if n.isLeader() {
-		switch err := n.serveMoveLeader(ctx, to, credentialBasisFromContext(ctx)); {
+		switch err := n.serveMoveLeader(ctx, to, basis); {
 		case hasTransferStarted(err):
 			return leaderMoveError(idem.AppliedUnknown, err.Error())
 		case err != nil:
@@ -192,7 +192,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	if addr == "" || addr == n.cfg.PeerAdvertise {
 		return leaderMoveError(idem.AppliedNo, n.whyUnavailable().Error())
 	}
-	lead := &peerpb.Lead{To: to, Basis: credentialBasisToProto(credentialBasisFromContext(ctx), 0)}
+	lead := &peerpb.Lead{To: to, Basis: credentialBasisToProto(basis, 0)}
 	resp, err := n.net.Call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: lead}})
 	switch {
 	case errors.Is(err, transport.ErrNotSent):

@@ -75,7 +75,7 @@ func startMaxWriteLatencyProbe(n *Node) func() time.Duration {
 		var most time.Duration
 		for ; !stop.Load(); time.Sleep(20 * time.Millisecond) {
 			began := time.Now()
-			_, _, _ = n.commitReadBarrier(contextCancelledAfter(defaultCallTimeout))
+			_, _, _ = n.commitReadBarrier(contextCancelledAfter(defaultCallTimeout), "")
 			most = max(most, time.Since(began))
 		}
 		longest <- most
@@ -105,7 +105,7 @@ func TestALeaderMoveToAnUnhealthyNodeIsRefusedAndBlocksNoWrite(t *testing.T) {
 
 				slowest := startMaxWriteLatencyProbe(leader)
 				for _, via := range []*Node{leader, healthy, leader} {
-					err := via.MoveLeader(t.Context(), c.members[unhealthy].ID)
+					err := via.MoveLeader(t.Context(), fsm.Basis{}, c.members[unhealthy].ID)
 					if err == nil || !strings.Contains(err.Error(), c.members[unhealthy].ID+" "+x.says) {
 						t.Errorf("moving leadership to an unhealthy node through %s: %v, want a refusal with %q",
 							via.ID(), err, x.says)
@@ -118,7 +118,7 @@ func TestALeaderMoveToAnUnhealthyNodeIsRefusedAndBlocksNoWrite(t *testing.T) {
 					t.Errorf("a write waited for %v during refused leader moves, want at most 100ms", took)
 				}
 
-				if err := leader.MoveLeader(t.Context(), ""); err != nil || leader.Leader() != healthy.ID() {
+				if err := leader.MoveLeader(t.Context(), fsm.Basis{}, ""); err != nil || leader.Leader() != healthy.ID() {
 					t.Errorf("moving leadership to any node: %v, and %q leads; want the healthy %s",
 						err, leader.Leader(), healthy.ID())
 				}
@@ -214,7 +214,7 @@ func testMoveLeaderReturnsOnceTheNewLeaderIsKnown(t *testing.T) {
 	c := startTestCluster(t, 3, "", nil)
 	for _, n := range c.nodes {
 		to := c.members[(c.leaderIndex()+1)%3].ID
-		if err := n.MoveLeader(t.Context(), to); err != nil {
+		if err := n.MoveLeader(t.Context(), fsm.Basis{}, to); err != nil {
 			t.Fatal(err)
 		}
 		if leads := n.Leader(); leads != to {
@@ -246,7 +246,7 @@ func TestALeaderMoveFailsIfItsTargetDoesNotWinTheElection(t *testing.T) {
 					}
 				}
 
-				err := via.MoveLeader(contextCancelledAfter(defaultCallTimeout), to)
+				err := via.MoveLeader(contextCancelledAfter(defaultCallTimeout), fsm.Basis{}, to)
 				if err == nil {
 					t.Fatalf("moving leadership to %q has succeeded, but %q leads", to, via.Leader())
 				}
@@ -268,7 +268,7 @@ func TestALeaderMoveThatTimesOutIsReportedAsNotAppliedOnlyIfTheLeaderStays(t *te
 				for timeout := 5 * time.Millisecond; timeout < 250*time.Millisecond; timeout += 10 * time.Millisecond {
 					fc.leader = fc.leaderIndex()
 					via, to := fc.nodes[fc.nthFollowerIndex(asked)], fc.members[fc.nthFollowerIndex(2)].ID
-					err := via.MoveLeader(contextCancelledAfter(timeout), to)
+					err := via.MoveLeader(contextCancelledAfter(timeout), fsm.Basis{}, to)
 					time.Sleep(5 * time.Second)
 
 					if fault, failed := errors.AsType[*idem.Error](err); failed && via.Leader() == to {

@@ -29,9 +29,15 @@ type sentCommands struct {
 
 // sendOneByOne proposes each command betweenEntries after the one before it, and returns that long after the last.
 func sendOneByOne(ctx context.Context, n *Node, cmds ...*fsm.Command) *sentCommands {
+	return sendOneByOneForCaller(ctx, n, fsm.Basis{}, cmds...)
+}
+
+func sendOneByOneForCaller(ctx context.Context, n *Node, basis fsm.Basis, cmds ...*fsm.Command) *sentCommands {
 	s := &sentCommands{outcomes: make([]proposalOutcome, len(cmds))}
 	for i, c := range cmds {
-		s.Go(func() { s.outcomes[i] = n.entryBatcher.submit(ctx, newProposal(ctx, []*fsm.Command{c})) })
+		p := newProposal(ctx, []*fsm.Command{c})
+		p.basis = basis
+		s.Go(func() { s.outcomes[i] = n.entryBatcher.submit(ctx, p) })
 		time.Sleep(betweenEntries)
 	}
 	return s
@@ -216,7 +222,7 @@ func TestNoOutdatedCommandFollowsAChangeThatIsUnderWay(t *testing.T) {
 			{&fsm.Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: 1}, unencrypted, fsm.Basis{}},
 		} {
 			before := sendOneByOne(t.Context(), leader, append(reservesOfKeys(tt.change.Op.String(), 3), tt.change)...)
-			after := sendOneByOne(contextWithCredential(t, tt.basis), leader, tt.call)
+			after := sendOneByOneForCaller(timeoutContext(t), leader, tt.basis, tt.call)
 			before.Wait()
 			after.Wait()
 			if change, call := before.outcomes[3].decision.Results[0], after.outcomes[0].decision.Results[0]; !change.Changed || !call.Outdated {
@@ -403,7 +409,7 @@ func TestLeadershipMovesUnderAFullWindowToAFollowerThatHasJustTurnedSlow(t *test
 		target := fc.nthFollowerIndex(1)
 		fc.faults[target].syncDelay.Store(int64(30 * time.Millisecond))
 		time.Sleep(regionsApart)
-		if err := leader.MoveLeader(t.Context(), fc.members[target].ID); err != nil || fc.leaderIndex() != target {
+		if err := leader.MoveLeader(t.Context(), fsm.Basis{}, fc.members[target].ID); err != nil || fc.leaderIndex() != target {
 			t.Errorf("moving the leader: %v, and %s leads; want %s", err, leader.Leader(), fc.members[target].ID)
 		}
 	})
@@ -414,12 +420,12 @@ func TestFollowersLearnOfACommitSoonIfTheNextCallMakesNoEntry(t *testing.T) {
 	withOverlappingLeader(t, 3, func(t *testing.T, fc *faultyCluster, leader *Node) {
 		time.Sleep(time.Second) // the connections are open
 		for round := range 6 {
-			next := contextWithCredential(t, fsm.Basis{Credential: "revoked"})
+			next, basis := timeoutContext(t), fsm.Basis{Credential: "revoked"}
 			if round%2 == 1 {
-				next = contextCancelledAfter(2 * betweenEntries)
+				next, basis = contextCancelledAfter(2*betweenEntries), fsm.Basis{}
 			}
 			sent := sendOneByOne(t.Context(), leader, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
-			sendOneByOne(next, leader, reserveCmd("order")).Wait()
+			sendOneByOneForCaller(next, leader, basis, reserveCmd("order")).Wait()
 			sent.Wait()
 
 			time.Sleep(regionsApart)

@@ -13,8 +13,12 @@ import (
 func TestAStrongReadGetsAnEntryEvenIfEveryCommandBesideItIsRefused(t *testing.T) {
 	withNearFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		leader := fc.nodes[fc.leader]
-		check := func(cause string, ctx context.Context) {
-			refused := func() *proposal { return newProposal(ctx, []*fsm.Command{reserveCmd("order")}) }
+		check := func(cause string, basis fsm.Basis) {
+			refused := func() *proposal {
+				p := newProposal(t.Context(), []*fsm.Command{reserveCmd("order")})
+				p.basis = basis
+				return p
+			}
 			forwarded := refused()
 			forwarded.hasStrongReads = true
 			for name, c := range map[string]struct {
@@ -33,9 +37,9 @@ func TestAStrongReadGetsAnEntryEvenIfEveryCommandBesideItIsRefused(t *testing.T)
 			}
 		}
 
-		check("a token that is gone", contextWithCredential(t, fsm.Basis{Credential: "gone", CredentialVersion: 1}))
+		check("a token that is gone", fsm.Basis{Credential: "gone", CredentialVersion: 1})
 		fc.faults[fc.leader].freeBytes.Store(1 << 29)
-		check("little free space", t.Context())
+		check("little free space", fsm.Basis{})
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 // is parked here and costs nothing. After that it is decided like any other
 // reserve.
 func (n *Node) reserveAfterInFlightAttempt(
-	ctx context.Context, c *fsm.Command, wait time.Duration,
+	ctx context.Context, basis fsm.Basis, c *fsm.Command, wait time.Duration,
 ) (d *fsm.Decision, err error) {
 	var parked time.Duration
 	defer func() {
@@ -42,7 +42,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 			if waiter != nil {
 				n.fsm.waiters.unregister(waiter)
 			}
-			d, err := n.replayResponseOrPropose(ctx, c)
+			d, err := n.replayResponseOrPropose(ctx, basis, c)
 			if err != nil || d.Results[0].Code != idem.CodeInFlight || !time.Now().Before(until) {
 				return d, err
 			}
@@ -79,14 +79,14 @@ func (n *Node) isDraining() bool { return isClosed(n.draining) }
 
 // replayResponseOrPropose replays c from memory if it can, and otherwise proposes it. The caller's token may have
 // been revoked while it waited.
-func (n *Node) replayResponseOrPropose(ctx context.Context, c *fsm.Command) (*fsm.Decision, error) {
+func (n *Node) replayResponseOrPropose(ctx context.Context, basis fsm.Basis, c *fsm.Command) (*fsm.Decision, error) {
 	cmds := []*fsm.Command{c}
 	if d := n.prefetchAndReplayResponses(cmds, allResponses); d != nil &&
-		!n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, basis: credentialBasisFromContext(ctx)}) {
+		!n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, basis: basis}) {
 		n.localResponses.Add(1)
 		return d, nil
 	}
-	return n.proposeInChunks(ctx, cmds, allResponses)
+	return n.proposeInChunks(ctx, basis, cmds, allResponses)
 }
 
 // remainingLeaseOfOtherHolder returns the time until the lease has certainly ended, if this

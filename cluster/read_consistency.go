@@ -30,7 +30,7 @@ func (n *Node) Read(
 
 	want := o.MinIndex
 	if o.Strong {
-		i, t, err := n.commitReadBarrier(ctx)
+		i, t, err := n.commitReadBarrier(ctx, o.Credential)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -63,11 +63,11 @@ func (n *Node) View() *fsm.View { return n.fsm.frozenView() }
 
 // commitReadBarrier returns the index and log time of an entry that a linearizable read must
 // wait for. All strong reads that wait when the entry is made share it.
-func (n *Node) commitReadBarrier(ctx context.Context) (uint64, fsm.Time, error) {
+func (n *Node) commitReadBarrier(ctx context.Context, credential string) (uint64, fsm.Time, error) {
 	var cause error
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		_, _, changed := n.leader.current()
-		o := n.proposeOnce(ctx, nil)
+		o := n.proposeOnceForCaller(ctx, fsm.Basis{Credential: credential}, nil)
 		if o.fate == committed {
 			return o.decision.Index, o.decision.Time, nil
 		}

@@ -4,7 +4,7 @@ import "github.com/onced/onced/fsm"
 
 // ReplayEach replays from this node's memory those of the commands whose response can
 // never change, and returns their positions. The commands must not depend on each other.
-// Records may lack their responses, as with ProposeSparingly.
+// Records may lack their responses, as with OmitLargeResponses.
 func (n *Node) ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, replayed []int) {
 	d = &fsm.Decision{Local: true}
 	diskReads := n.prefetchRecordsForCommands(cmds, fewResponses)

@@ -159,7 +159,7 @@ func (s *rebootSim) checkAllNodesExplainTheWait(wants ...string) {
 	for _, x := range s.nodes {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		status := x.node.Status(ctx)
-		move := x.node.MoveLeader(ctx, "")
+		move := x.node.MoveLeader(ctx, fsm.Basis{}, "")
 		_, write := x.node.Propose(ctx, []*fsm.Command{s.newReserve("order-new")}, 0)
 		cancel()
 		ctx, cancel = context.WithTimeout(context.Background(), time.Second)

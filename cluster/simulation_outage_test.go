@@ -126,7 +126,7 @@ func TestAReelectedLeaderNeverSendsItsOldUncommittedEntry(t *testing.T) {
 		x.threshold = 1 << 20 // a snapshot of its own would delete the old entries
 		s.crashLeaderAndRejoinBySnapshot(x)
 		s.waitUntil(x.id+" leads again", func() bool {
-			return s.awaitLeader().node.MoveLeader(t.Context(), x.id) == nil && s.awaitLeader() == x
+			return s.awaitLeader().node.MoveLeader(t.Context(), fsm.Basis{}, x.id) == nil && s.awaitLeader() == x
 		})
 		time.Sleep(time.Second) // the former leader gives up its calls
 

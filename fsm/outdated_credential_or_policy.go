@@ -34,9 +34,6 @@ func RedactionOf(redact bool) Redaction {
 	return RedactionOff
 }
 
-// BasisKey is the key of the context value, a *Basis, that accompanies a call's commands.
-type BasisKey struct{}
-
 // Outdated returns why a command that was made on basis b must not enter the log, or "".
 func (m *Machine) Outdated(b Basis, c *Command) string {
 	switch {

@@ -85,6 +85,17 @@ func (d *Decision) Moment() Moment { return Moment{d.Time, d.Lease} }
 type ReadOptions struct {
 	Strong   bool   // linearizable: waits for a new log entry
 	MinIndex uint64 // the lowest index that must be applied; 0: any
+	// Credential names the caller, in whose share of the queue a strong read waits.
+	Credential string
+}
+
+// ProposeOptions say how a caller's commands are decided.
+type ProposeOptions struct {
+	// Wait is how long a single reserve waits for another attempt that holds its key.
+	Wait time.Duration
+	// OmitLargeResponses lets the records of a long list lack their responses (Record.LacksResponse).
+	// The caller reads those once it has memory for them.
+	OmitLargeResponses bool
 }
 
 func refuse(code idem.Code, detail string) Result {

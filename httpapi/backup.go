@@ -75,13 +75,6 @@ func (c *call) serveBackup() *reply {
 	return nil
 }
 
-// nodeThatCanAbortBackup is a Node whose disk may need the space that a running backup keeps from being
-// freed.
-type nodeThatCanAbortBackup interface {
-	// BackupMustEnd returns why a running backup must be aborted, or nil.
-	BackupMustEnd() error
-}
-
 // abortBackupIfNodeAsks polls the node every second until stop is called, and cancels the returned
 // context when the backup must be aborted. Once that context has ended, a write that waits for the
 // caller is interrupted.
@@ -89,23 +82,21 @@ func (c *call) abortBackupIfNodeAsks(conn *http.ResponseController) (_ context.C
 	ctx, cancel := context.WithCancelCause(c.r.Context())
 	done := make(chan struct{})
 	var watching sync.WaitGroup
-	if node, ok := c.srv.node.(nodeThatCanAbortBackup); ok {
-		watching.Go(func() {
-			for poll := time.Tick(time.Second); ; {
-				select {
-				case <-done:
-					return
-				case <-poll:
-				}
-				if err := node.BackupMustEnd(); err != nil {
-					cancel(err)
-				}
-				if ctx.Err() != nil {
-					_ = conn.SetWriteDeadline(time.Now())
-				}
+	watching.Go(func() {
+		for poll := time.Tick(time.Second); ; {
+			select {
+			case <-done:
+				return
+			case <-poll:
 			}
-		})
-	}
+			if err := c.srv.node.BackupMustEnd(); err != nil {
+				cancel(err)
+			}
+			if ctx.Err() != nil {
+				_ = conn.SetWriteDeadline(time.Now())
+			}
+		}
+	})
 
 	return ctx, func() {
 		close(done)

@@ -48,16 +48,11 @@ func (c *call) parseIndependentBatchMode() *idem.Error {
 	return nil
 }
 
-// localResponseReplayer is a Node that can pick the replays from a list, without a quorum.
-type localResponseReplayer interface {
-	ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, replays []int)
-}
-
 // findLocalReplaysInBatch returns the commands that can be replayed locally, if the batch asks for
 // replays first.
 func (c *call) findLocalReplaysInBatch(cmds []*fsm.Command) (d *fsm.Decision, replays []int) {
-	if n, ok := c.srv.node.(localResponseReplayer); ok && c.batchingMode == batchingReplaysFirst {
-		return n.ReplayEach(cmds)
+	if c.batchingMode == batchingReplaysFirst {
+		return c.srv.node.ReplayEach(cmds)
 	}
 	return nil, nil
 }
@@ -69,7 +64,7 @@ func (c *call) proposeBatch(cmds []*fsm.Command) (*fsm.Decision, error) {
 	ctx := c.newDeadlineContext(0, keep)
 	defer ctx.cancel()
 	d, fault := c.proposeAndRetryOutdated(ctx, cmds, func(cmds []*fsm.Command) (*fsm.Decision, error) {
-		return c.proposeOmittingLargeResponses(ctx, cmds)
+		return c.proposeOnce(ctx, cmds, fsm.ProposeOptions{OmitLargeResponses: true})
 	})
 	if fault == nil || keep || !errors.Is(ctx.Err(), context.Canceled) {
 		return d, fault

@@ -1,26 +1,11 @@
 package httpapi
 
 import (
-	"context"
-
 	"github.com/onced/onced/fsm"
 )
 
-// responseOmittingProposer is a Node that can leave large responses out of a decision. They are
-// then read once memory is reserved for them, so that concurrent batches share one limit.
-type responseOmittingProposer interface {
-	ProposeSparingly(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, error)
-}
-
-func (c *call) proposeOmittingLargeResponses(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, error) {
-	if n, ok := c.srv.node.(responseOmittingProposer); ok {
-		return n.ProposeSparingly(ctx, cmds)
-	}
-	return c.srv.node.Propose(ctx, cmds, 0)
-}
-
 // loadOmittedResponses reads the responses that the decision has left out, as far as they fit into
-// bytesLeft. Those that it cannot get stay left out.
+// bytesLeft. So concurrent batches share one limit. Those that it cannot get stay left out.
 func (c *call) loadOmittedResponses(rep *reply, a *batchResponse, bytesLeft int) {
 	var lacking []**fsm.Record
 	for i := range a.results {
@@ -33,7 +18,7 @@ func (c *call) loadOmittedResponses(rep *reply, a *batchResponse, bytesLeft int)
 		}
 	}
 	if len(lacking) > 0 {
-		c.prefetchRecords(func(m *fsm.Machine) (reads []fsm.ColdRead) {
+		c.srv.node.ReadAhead(func(m *fsm.Machine) (reads []fsm.ColdRead) {
 			for _, r := range lacking {
 				reads = append(reads, m.ColdReadsOfRecord((*r).Namespace, (*r).Key)...)
 			}

@@ -17,8 +17,11 @@ import (
 // responseOmittingNode leaves all responses out of a batch. That of the key lost-0001 is gone afterwards.
 type responseOmittingNode struct{ Node }
 
-func (n responseOmittingNode) ProposeSparingly(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, error) {
-	d, err := n.Propose(ctx, cmds, 0)
+func (n responseOmittingNode) ProposeForCaller(ctx context.Context, basis fsm.Basis, cmds []*fsm.Command, o fsm.ProposeOptions) (*fsm.Decision, error) {
+	d, err := n.Node.ProposeForCaller(ctx, basis, cmds, o)
+	if !o.OmitLargeResponses {
+		return d, err
+	}
 	for i := range d.Results {
 		bare := *d.Results[i].Record
 		bare.Response, d.Results[i].Record = nil, &bare

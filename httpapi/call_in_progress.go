@@ -63,7 +63,6 @@ func (c *call) newDeadlineContext(wait time.Duration, keep bool) *lazyDeadlineCo
 		d = newLazyDeadlineContext(ctx, at)
 		d.caller = callerConnFrom(ctx)
 	}
-	d.basis = c.assumptionsForLeaderToCheck()
 	return d
 }
 
@@ -81,6 +80,7 @@ func (c *call) newCommand() *fsm.Command {
 func (c *call) readStateMachine(o fsm.ReadOptions, f func(m *fsm.Machine, now fsm.Moment)) (uint64, fsm.Time, *idem.Error) {
 	ctx := c.newDeadlineContext(0, false)
 	defer ctx.cancel()
+	o.Credential = c.assumptionsForLeaderToCheck().Credential
 	index, at, err := c.srv.node.Read(ctx, o, f)
 	if err != nil {
 		return 0, 0, c.toAPIError(err)
@@ -206,7 +206,6 @@ type lazyDeadlineContext struct {
 	parent context.Context
 	at     time.Time
 	caller *callerConn // ends the context when it disconnects; nil: it does not, or that cannot be checked
-	basis  fsm.Basis
 
 	mu         sync.Mutex
 	real       context.Context // nil until it is needed
@@ -261,9 +260,6 @@ func (d *lazyDeadlineContext) Err() error {
 // Value asks the real context once there is one. Package context then recognises its
 // own type and needs no goroutine to watch d.
 func (d *lazyDeadlineContext) Value(key any) any {
-	if key == (fsm.BasisKey{}) {
-		return &d.basis
-	}
 	d.mu.Lock()
 	real := d.real
 	d.mu.Unlock()

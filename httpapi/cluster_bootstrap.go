@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"crypto/subtle"
 	"net/http"
 	"strings"
@@ -9,16 +8,6 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
-
-// Bootstrapper is a Node that may wait for an operator to found its cluster. The
-// cluster of any other Node exists.
-type Bootstrapper interface {
-	// Bootstrap founds the cluster, and returns false if it exists already. Errors are
-	// *idem.Error.
-	Bootstrap(context.Context) (founded bool, err error)
-	// FirstToken returns the SHA-256 of the first admin's token, or nil.
-	FirstToken() []byte
-}
 
 // BootstrapPath is the route of onced bootstrap.
 const BootstrapPath = "/v1/cluster/bootstrap"
@@ -29,30 +18,27 @@ type Bootstrapped struct {
 }
 
 func (c *call) serveBootstrap() *reply {
-	node, _ := c.srv.node.(Bootstrapper)
-	if err := c.authorizeBootstrap(node); err != nil {
+	if err := c.authorizeBootstrap(); err != nil {
 		return c.errorReply(err)
 	}
 	if err := c.decodeBody(&struct{}{}, true); err != nil {
 		return c.errorReply(err)
 	}
-	var body Bootstrapped
-	if node != nil {
-		ctx := c.newDeadlineContext(0, false)
-		defer ctx.cancel()
-		var err error
-		if body.Founded, err = node.Bootstrap(ctx); err != nil {
-			return c.errorReply(c.toAPIError(err))
-		}
+
+	ctx := c.newDeadlineContext(0, false)
+	defer ctx.cancel()
+	founded, err := c.srv.node.Bootstrap(ctx)
+	if err != nil {
+		return c.errorReply(c.toAPIError(err))
 	}
-	return &reply{status: http.StatusOK, outcome: "done", body: &body}
+	return &reply{status: http.StatusOK, outcome: "done", body: &Bootstrapped{Founded: founded}}
 }
 
 // authorizeBootstrap admits an admin of all namespaces. An empty node has no credentials to check,
 // so it admits the first admin's token, or a node's certificate.
-func (c *call) authorizeBootstrap(node Bootstrapper) *idem.Error {
+func (c *call) authorizeBootstrap() *idem.Error {
 	a := c.srv.access
-	if node == nil || a.admitsEverybody() || a.credentials().HasAdmin() {
+	if a.admitsEverybody() || a.credentials().HasAdmin() {
 		return c.requireRole(fsm.RoleAdmin, fsm.AllNamespaces)
 	}
 	switch lines := c.r.Header["Authorization"]; len(lines) {
@@ -62,7 +48,7 @@ func (c *call) authorizeBootstrap(node Bootstrapper) *idem.Error {
 		}
 	case 1:
 		scheme, token, _ := strings.Cut(lines[0], " ")
-		if strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(fsm.HashSecret(token), node.FirstToken()) == 1 {
+		if strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(fsm.HashSecret(token), c.srv.node.FirstToken()) == 1 {
 			return nil
 		}
 	}

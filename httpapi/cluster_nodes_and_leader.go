@@ -193,7 +193,7 @@ func (c *call) moveLeader() *reply {
 
 	ctx := c.newDeadlineContext(0, false)
 	defer ctx.cancel()
-	if fault := c.srv.node.MoveLeader(ctx, body.To); fault != nil {
+	if fault := c.srv.node.MoveLeader(ctx, c.assumptionsForLeaderToCheck(), body.To); fault != nil {
 		return c.errorReply(c.toAPIError(fault))
 	}
 	return &reply{status: http.StatusOK, outcome: "done"}

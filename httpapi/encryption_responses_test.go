@@ -139,11 +139,11 @@ func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 // batchSplittingStaleFollower refuses outdated commands one by one, as a leader does.
 type batchSplittingStaleFollower struct{ staleFollower }
 
-func (n *batchSplittingStaleFollower) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+func (n *batchSplittingStaleFollower) ProposeForCaller(ctx context.Context, basis fsm.Basis, cmds []*fsm.Command, o fsm.ProposeOptions) (*fsm.Decision, error) {
 	n.applyPendingChange()
 	all := &fsm.Decision{}
 	for _, c := range cmds {
-		d, err := n.staleFollower.Propose(ctx, []*fsm.Command{c}, wait)
+		d, err := n.staleFollower.ProposeForCaller(ctx, basis, []*fsm.Command{c}, o)
 		if err != nil {
 			return nil, err
 		}

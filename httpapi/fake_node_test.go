@@ -56,6 +56,10 @@ func (n *fakeNode) Leader() string {
 
 func (n *fakeNode) MembersTag() string { return "3f5a01bc" }
 
+func (n *fakeNode) ProposeForCaller(ctx context.Context, _ fsm.Basis, cmds []*fsm.Command, o fsm.ProposeOptions) (*fsm.Decision, error) {
+	return n.Propose(ctx, cmds, o.Wait)
+}
+
 func (n *fakeNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
 	waitTimer := time.NewTimer(wait)
 	defer waitTimer.Stop()
@@ -146,7 +150,13 @@ func (n *fakeNode) panicIfAsked() {
 	}
 }
 
-func (n *fakeNode) MoveLeader(context.Context, string) error { return n.err }
+func (n *fakeNode) MoveLeader(context.Context, fsm.Basis, string) error { return n.err }
+
+func (n *fakeNode) ReplayEach([]*fsm.Command) (*fsm.Decision, []int) { return nil, nil }
+func (n *fakeNode) ReadAhead(func(*fsm.Machine) []fsm.ColdRead)      {}
+func (n *fakeNode) Current() bool                                    { return true }
+func (n *fakeNode) Busy() bool                                       { return true }
+func (n *fakeNode) BackupMustEnd() error                             { return nil }
 
 func (n *fakeNode) Ready() []idem.Check {
 	n.mu.Lock()
@@ -252,7 +262,7 @@ func newFakeNode() *fakeNode {
 // localReplayNode replays settled keys from memory, as a real node does.
 type localReplayNode struct{ *fakeNode }
 
-func (n *localReplayNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+func (n *localReplayNode) ProposeForCaller(ctx context.Context, basis fsm.Basis, cmds []*fsm.Command, o fsm.ProposeOptions) (*fsm.Decision, error) {
 	if len(cmds) == 1 {
 		n.mu.Lock()
 		res, ok := n.machine.Replay(cmds[0], n.clock)
@@ -262,7 +272,7 @@ func (n *localReplayNode) Propose(ctx context.Context, cmds []*fsm.Command, wait
 			return &fsm.Decision{Index: index, Time: n.clock, Results: []fsm.Result{res}, Local: true}, nil
 		}
 	}
-	return n.fakeNode.Propose(ctx, cmds, wait)
+	return n.fakeNode.ProposeForCaller(ctx, basis, cmds, o)
 }
 
 // fakeDiskBackedNode has its records on a disk.

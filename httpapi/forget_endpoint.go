@@ -146,7 +146,7 @@ func (c *call) previewForgetOfPage(cmd *fsm.Command, dryRun bool) (step ForgetSt
 // previewForgetOfKey counts the key of cmd if it exists, and refuses one that cannot be forgotten yet.
 func (c *call) previewForgetOfKey(cmd *fsm.Command, _ bool) (step ForgetStep, index uint64, at fsm.Time, err *idem.Error) {
 	var refusal *idem.Error
-	c.prefetchRecords(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReadsOfRecord(c.namespace, cmd.Key) })
+	c.srv.node.ReadAhead(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReadsOfRecord(c.namespace, cmd.Key) })
 	index, at, err = c.readStateMachine(fsm.ReadOptions{Strong: true}, func(m *fsm.Machine, now fsm.Moment) {
 		var ns *fsm.Namespace
 		if ns, refusal = c.namespaceToForgetIn(m, m.Level()); refusal != nil {

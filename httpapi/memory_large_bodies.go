@@ -33,7 +33,7 @@ func (b *requestBody) acquireMemoryBudget(c *call) error {
 	ctx := c.newDeadlineContext(0, true)
 	defer ctx.cancel()
 	memory := c.memoryBudgetForBody(b.data)
-	if !memory.acquire(ctx, c.namespace, ctx.basis.Credential, size) {
+	if !memory.acquire(ctx, c.namespace, c.assumptionsForLeaderToCheck().Credential, size) {
 		return errNoMemoryForBody
 	}
 	b.reservedBytes, b.budget, b.namespace = size, memory, c.namespace

@@ -19,15 +19,6 @@ import (
 // retry at another node is faster.
 const catchUpTimeout = time.Second
 
-// stateFreshnessReporter is a Node that knows whether its own state is recent enough to be shown.
-type stateFreshnessReporter interface{ Current() bool }
-
-// isFreshForLocalRead reports whether a read may be served without asking the leader.
-func (s *Server) isFreshForLocalRead() bool {
-	n, knows := s.node.(stateFreshnessReporter)
-	return !knows || n.Current()
-}
-
 // responseAsSubmitted is a response as its caller sent it, before redaction and encryption. It is
 // valid while the body is.
 type responseAsSubmitted struct {
@@ -49,14 +40,19 @@ func (c *call) assumptionsForLeaderToCheck() (b fsm.Basis) {
 	return b
 }
 
-// proposeAndRetryOutdated has cmds decided by send, which must propose its argument with ctx. If
+// proposeOnce hands commands to the node, with what the call has assumed so far.
+func (c *call) proposeOnce(ctx context.Context, cmds []*fsm.Command, o fsm.ProposeOptions) (*fsm.Decision, error) {
+	return c.srv.node.ProposeForCaller(ctx, c.assumptionsForLeaderToCheck(), cmds, o)
+}
+
+// proposeAndRetryOutdated has cmds decided by send, which passes its argument to proposeOnce. If
 // the leader finds commands outdated, it catches up, prepares them again, and sends those once
 // more.
 //
 // A batch that was applied in part is not sent again. Its response has one index and one time,
 // which would be wrong for one of the parts. An import reports neither for its outcomes.
 func (c *call) proposeAndRetryOutdated(
-	ctx *lazyDeadlineContext, cmds []*fsm.Command, send func([]*fsm.Command) (*fsm.Decision, error),
+	ctx context.Context, cmds []*fsm.Command, send func([]*fsm.Command) (*fsm.Decision, error),
 ) (*fsm.Decision, error) {
 	d, fault := send(cmds)
 	if fault != nil {
@@ -83,7 +79,6 @@ func (c *call) proposeAndRetryOutdated(
 		return d, nil // the caller sends the call again
 	}
 
-	ctx.basis = c.assumptionsForLeaderToCheck()
 	if whole {
 		return send(cmds)
 	}
@@ -122,7 +117,7 @@ func (c *call) proposeOne(ctx *lazyDeadlineContext, cmd *fsm.Command, wait time.
 			wait = max(0, time.Until(ctx.at)-c.timeout)
 		}
 		sent = true
-		return c.srv.node.Propose(ctx, cmds, wait)
+		return c.proposeOnce(ctx, cmds, fsm.ProposeOptions{Wait: wait})
 	})
 }
 

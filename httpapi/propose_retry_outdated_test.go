@@ -40,13 +40,13 @@ func (n *staleFollower) setPendingChange(change func()) {
 
 func (n *staleFollower) Current() bool { return !n.notCurrent }
 
-func (n *staleFollower) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+func (n *staleFollower) ProposeForCaller(ctx context.Context, basis fsm.Basis, cmds []*fsm.Command, o fsm.ProposeOptions) (*fsm.Decision, error) {
 	n.applyPendingChange()
 	d := &fsm.Decision{}
 	n.withLock(func() {
 		d.Index = n.machine.Index()
 		for _, c := range cmds {
-			if why := n.machine.Outdated(*ctx.Value(fsm.BasisKey{}).(*fsm.Basis), c); why != "" {
+			if why := n.machine.Outdated(basis, c); why != "" {
 				d.Results = append(d.Results, fsm.Result{Code: idem.CodeUnavailable, Detail: why, Outdated: true})
 			}
 		}
@@ -54,7 +54,7 @@ func (n *staleFollower) Propose(ctx context.Context, cmds []*fsm.Command, wait t
 	if len(d.Results) > 0 {
 		return d, nil
 	}
-	return n.fakeNode.Propose(ctx, cmds, wait)
+	return n.fakeNode.ProposeForCaller(ctx, basis, cmds, o)
 }
 
 func (n *staleFollower) Read(ctx context.Context, o fsm.ReadOptions, f func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {

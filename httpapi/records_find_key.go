@@ -51,7 +51,7 @@ func (c *call) serveFindKeyAcrossNamespaces() *reply {
 	index, at, err := c.readStateMachine(o, func(*fsm.Machine, fsm.Moment) {})
 	for i, key := range slices.Concat(keys, shared) {
 		for after, more := "", true; more && err == nil; {
-			c.prefetchRecords(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReadsOfFind(after, key) })
+			c.srv.node.ReadAhead(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReadsOfFind(after, key) })
 			index, at, err = c.readStateMachine(fsm.ReadOptions{MinIndex: index}, func(m *fsm.Machine, now fsm.Moment) {
 				after, more = m.Find(after, key, func(r *fsm.Record) {
 					if !c.credential.Covers(r.Namespace) || i >= len(keys) && !isKeySharedByCallers(m, r) {

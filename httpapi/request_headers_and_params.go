@@ -220,7 +220,7 @@ func (c *call) parseReadConsistency() (fsm.ReadOptions, *idem.Error) {
 		switch s {
 		case "strong":
 		case "local":
-			o.Strong = !c.srv.isFreshForLocalRead() // an old state may accept a revoked token
+			o.Strong = !c.srv.node.Current() // an old state may accept a revoked token
 		default:
 			return o, invalidRequestError("consistency must be strong or local")
 		}

@@ -5,7 +5,6 @@
 package httpapi
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"log"
@@ -65,42 +64,6 @@ type Options struct {
 	Now     func() time.Time // measures the duration of calls; nil: time.Now
 }
 
-// Node is what the HTTP server needs of a node of the cluster. It is declared here so
-// that this package does not depend on how the nodes agree.
-type Node interface {
-	// ID returns the node's id.
-	ID() string
-	// Generation returns a number that rises with each restore or recovery; 0: none.
-	Generation() uint64
-	// Leader returns the id of the leader that this node knows of, or "".
-	Leader() string
-	// MembersTag returns a text that changes with the HTTP addresses of the nodes, or "".
-	MembersTag() string
-	// Propose has the commands decided together, in order, before the deadline of ctx.
-	// If cmds is a single reserve of a key that another attempt holds, the call waits
-	// for that attempt for up to wait. An error is an *idem.Error: CodeUnavailable,
-	// whose Applied says whether the commands may have been applied, or CodeOverloaded.
-	Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error)
-	// Read runs f on the state machine under its read lock, once the state is as fresh
-	// as o asks. now is the time for derived statuses. f must not keep the machine, but
-	// may keep records and namespaces. Errors are the same as those of Propose.
-	Read(ctx context.Context, o fsm.ReadOptions, f func(m *fsm.Machine, now fsm.Moment)) (index uint64, at fsm.Time, err error)
-	// View returns a frozen view of the current state, for reads that take longer. The
-	// caller must release it.
-	View() *fsm.View
-	// Ready returns all readiness checks, in a fixed order. The node is ready if all
-	// are OK.
-	Ready() []idem.Check
-	// Status returns the state of the cluster as this node sees it, before the deadline
-	// of ctx.
-	Status(ctx context.Context) idem.ClusterStatus
-	// MoveLeader makes the leader hand over to the node with the id to, or to the best
-	// candidate if to is "". Errors are *idem.Error.
-	MoveLeader(ctx context.Context, to string) error
-	// Sizes returns how many bytes the log and the state take on disk.
-	Sizes() (logBytes, stateBytes int64)
-}
-
 // Server is the http.Handler of one node's API. It is safe for concurrent use. NewHTTPServer wraps
 // it with the limits that a public port needs.
 //
@@ -111,7 +74,7 @@ type Node interface {
 //     and the deadline, in that order. No namespace or key is read before the role is checked.
 //  2. serveSingleOperation reads the body, and an operationDecoder turns it into a command.
 //     That is where a response is redacted and encrypted. serveBatch does the same for a list.
-//  3. proposeAndRetryOutdated hands the command to Node.Propose, and waits for the decision.
+//  3. proposeAndRetryOutdated hands the command to Node.ProposeForCaller, and waits for the decision.
 //     Steps 1 and 2 used this node's state, which may lag behind. If the leader finds it
 //     outdated, the node catches up, authenticates and redacts again, and proposes once more.
 //  4. replyForResult turns the decision into a reply, and sendReply encodes and writes it.

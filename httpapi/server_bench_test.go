@@ -20,7 +20,7 @@ type fixedResultNode struct {
 
 func (n *fixedResultNode) Leader() string { return "n1" }
 
-func (n *fixedResultNode) Propose(ctx context.Context, cmds []*fsm.Command, _ time.Duration) (*fsm.Decision, error) {
+func (n *fixedResultNode) ProposeForCaller(ctx context.Context, _ fsm.Basis, cmds []*fsm.Command, _ fsm.ProposeOptions) (*fsm.Decision, error) {
 	_, _ = ctx.Deadline() // all that a response from memory needs
 	n.results = n.results[:0]
 	for range cmds {

@@ -56,7 +56,7 @@ func (c *call) serveRecordStats() *reply {
 		body.StateHash = fmt.Sprintf("%016x", m.StateHash())
 	})
 	for more := true; more && err == nil; {
-		c.prefetchRecords(census.ColdReads)
+		c.srv.node.ReadAhead(census.ColdReads)
 		_, _, err = c.readStateMachine(fsm.ReadOptions{}, func(m *fsm.Machine, _ fsm.Moment) { more = census.Step(m) })
 	}
 	if err != nil {

@@ -41,6 +41,11 @@ func (n *Node) Wake() {
 func (n *Node) ID() string     { return "n1" }
 func (n *Node) Leader() string { return "n1" }
 
+// ProposeForCaller ignores the basis: the state of the only node is never outdated.
+func (n *Node) ProposeForCaller(ctx context.Context, _ fsm.Basis, cmds []*fsm.Command, o fsm.ProposeOptions) (*fsm.Decision, error) {
+	return n.Propose(ctx, cmds, o.Wait)
+}
+
 func (n *Node) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
 	over := time.NewTimer(wait)
 	defer over.Stop()
@@ -113,10 +118,17 @@ func (n *Node) Generation() uint64 {
 	return n.machine.Generation()
 }
 
-func (n *Node) MembersTag() string                       { return "" }
-func (n *Node) Ready() []idem.Check                      { return nil }
-func (n *Node) Sizes() (int64, int64)                    { return 0, 0 }
-func (n *Node) MoveLeader(context.Context, string) error { return nil }
+func (n *Node) MembersTag() string                                  { return "" }
+func (n *Node) Ready() []idem.Check                                 { return nil }
+func (n *Node) Sizes() (int64, int64)                               { return 0, 0 }
+func (n *Node) MoveLeader(context.Context, fsm.Basis, string) error { return nil }
+func (n *Node) ReplayEach([]*fsm.Command) (*fsm.Decision, []int)    { return nil, nil }
+func (n *Node) ReadAhead(func(*fsm.Machine) []fsm.ColdRead)         {}
+func (n *Node) Current() bool                                       { return true }
+func (n *Node) Busy() bool                                          { return true }
+func (n *Node) BackupMustEnd() error                                { return nil }
+func (n *Node) Bootstrap(context.Context) (bool, error)             { return false, nil }
+func (n *Node) FirstToken() []byte                                  { return nil }
 func (n *Node) Status(context.Context) idem.ClusterStatus {
 	return idem.ClusterStatus{ClusterID: "oncedtest"}
 }

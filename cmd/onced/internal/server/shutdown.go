@@ -8,7 +8,6 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/cmd/onced/internal/draining"
-	"github.com/onced/onced/httpapi"
 )
 
 // The time limits of a stop. First the node announces it, and serves on for the drain
@@ -107,8 +106,6 @@ type drainableNode struct {
 	*cluster.Node
 	connections draining.Connections
 }
-
-var _ httpapi.CompleteNode = (*drainableNode)(nil)
 
 func (d *drainableNode) beginDrain(delay time.Duration) {
 	d.connections.Begin(delay)
