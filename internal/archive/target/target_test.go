@@ -220,10 +220,13 @@ func requireNoError(t *testing.T, err error) {
 	}
 }
 
+// openTarget returns a target that waits for a slow server. A server may finish an upload that was given up and
+// sent again, and so undo later ones. An archive has one content for each name, but these tests have several.
 func openTarget(t *testing.T, url string) target.Target {
 	t.Helper()
 	to, err := target.Open(url)
 	requireNoError(t, err)
+	target.SetStallTimeout(to, 5*time.Minute)
 	return to
 }
 
