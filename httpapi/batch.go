@@ -1,82 +1,13 @@
 package httpapi
 
 import (
-	"bytes"
-	"encoding/json/jsontext"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
-
-type batchBody struct {
-	Operations idem.List[jsontext.Value] `json:"operations"`
-}
-
-// batchResult is the response to one item, the same that the item would get if it were sent alone.
-type batchResult struct {
-	status int
-	body   any
-}
-
-type batchResponse struct{ results []batchResult }
-
-// maxBatchResponseBytes limits the stored responses in one batchResponse. A thousand duplicates
-// could replay 256 MiB. Everything else takes less than 4 KiB per item, so the whole stays under 16
-// MiB.
-const maxBatchResponseBytes = 12 << 20
-
-// reserveResponseMemory takes memory from the budget for the stored responses in the batch, up to
-// what a batch may return. It limits e to that many bytes of them, grows its buffer, and returns
-// the number of bytes taken.
-func (r *batchResponse) reserveResponseMemory(e *jsonEncoder, budget *memoryBudget, namespace string) (taken int) {
-	size := 0
-	for i := range r.results {
-		size += maxEncodedOutcomeSize(r.results[i].body)
-	}
-	if e.batchedCalls {
-		size = min(size, maxBatchedCallResponseBytes)
-	}
-	taken = budget.acquireUpTo(namespace, min(size, maxBatchResponseBytes))
-	e.bounded, e.outcomeBytesLeft = true, taken
-	e.b = slices.Grow(e.b, taken+len(r.results)<<10)
-	return taken
-}
-
-// maxEncodedOutcomeSize returns an upper bound of what writeStoredResponseFields writes for a body.
-func maxEncodedOutcomeSize(body any) int {
-	shown := recordInResponseBody(body)
-	if shown == nil || *shown == nil || !(*shown).Settled() {
-		return 0
-	}
-	r := *shown
-	size := int(r.ResponseSize) + 64 // the members' names
-	for _, pointer := range r.Redacted {
-		size += 6*len(pointer) + 3 // every character escaped
-	}
-	return size
-}
-
-func (r *batchResponse) writeJSON(e *jsonEncoder) {
-	e.writeRaw(`{"results":[`)
-	for i := range r.results {
-		if i > 0 {
-			e.writeRaw(",")
-		}
-		e.writeRaw("{")
-		e.uintField(`"status":`, uint64(r.results[i].status))
-		if body, ok := r.results[i].body.(*keyOperationResponse); ok && e.batchedCalls {
-			e.boolFieldIfTrue(`"replayed":`, replayedHeaderValue(body.res) == "true")
-		}
-		e.beginField(`"body":`)
-		e.writeBody(r.results[i].body)
-		e.writeRaw("}")
-	}
-	e.writeRaw("]}")
-}
 
 // serveBatch proposes a list of independent operations as one log entry. A malformed
 // list is refused as a whole. A malformed item gets its own 400, and the others are
@@ -187,90 +118,6 @@ func (c *call) serveBatch() *reply {
 		rep.index, rep.at = d.Index, d.Time
 	}
 	return rep
-}
-
-// parseBatchItems finds the items of a batch. If everything is plain it needs one pass; otherwise
-// the strict decoder reads the list, or refuses it.
-func (b *requestBody) parseBatchItems() *idem.Error {
-	var ok bool
-	if b.items, b.members, ok = idem.PlainList(b.items[:0], b.members[:0], b.data, "operations"); ok {
-		return nil
-	}
-	var list batchBody
-	if err := idem.Unmarshal(b.data, &list); err != nil {
-		return err
-	}
-	b.items, b.members = b.items[:0], b.members[:0]
-	for _, data := range list.Operations {
-		it := idem.Item{Data: data}
-		first := len(b.members)
-		if b.members, ok = idem.PlainMembers(b.members, data); ok {
-			it.Members = b.members[first:len(b.members):len(b.members)]
-		} else {
-			b.members = b.members[:first]
-		}
-		b.items = append(b.items, it)
-	}
-	return nil
-}
-
-// decodeBatchItem reads one item of a batch: first its op, then the members of that operation.
-func (o *keyOperation) decodeBatchItem(c *call, from *idem.Item) *idem.Error {
-	in := undecodedOperation{data: from.Data, batch: true, members: from.Members, plain: from.Members != nil}
-	op, err := in.opName()
-	if err != nil {
-		return err
-	}
-	decode, ok := operationDecoders[op]
-	if !ok {
-		return invalidRequestError("op must be reserve, commit, fail, release, extend, doubt, abandon, cancel, resolve or redact")
-	}
-	o.op = op
-	if err := c.requireRole(roleRequiredFor(op), c.namespace); err != nil {
-		return err
-	}
-	return decode(c, &in, o)
-}
-
-// opName returns the op of an item.
-func (o *undecodedOperation) opName() (string, *idem.Error) {
-	for i := range o.members {
-		if string(o.members[i].Name) == "op" {
-			op, _, err := decodeStringField("op", o.members[i].Value)
-			return op, err
-		}
-	}
-	return scanOpName(o.data)
-}
-
-// scanOpName finds the op of an item without decoding the rest.
-func scanOpName(data jsontext.Value) (string, *idem.Error) {
-	if data.Kind() != '{' {
-		return "", invalidRequestError("an item must be an object")
-	}
-
-	dec := jsontext.NewDecoder(bytes.NewReader(data))
-	_, _ = dec.ReadToken()
-	for dec.PeekKind() == '"' {
-		name, err := dec.ReadToken()
-		if err != nil {
-			break
-		}
-		if name.String() != "op" {
-			if err := dec.SkipValue(); err != nil {
-				break
-			}
-			continue
-		}
-
-		v, err := dec.ReadValue()
-		if err != nil {
-			break
-		}
-		op, _, bad := decodeStringField("op", v)
-		return op, bad
-	}
-	return "", invalidRequestError("op is missing")
 }
 
 // countAndConvertBatchReply counts an item in the metrics, and returns the status and the body of its reply.
