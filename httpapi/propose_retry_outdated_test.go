@@ -229,3 +229,15 @@ func TestLaggingNodeChecksAPITokensWithTheLeaderOnLocalReads(t *testing.T) {
 	ts.request("GET", "/v1/namespaces/a/records?consistency=local", "", bearerHeader(alice)...).
 		wantProblem(401, idem.CodeUnauthorized)
 }
+
+// The node queues strong reads by credential, so that one caller's reads do not hold up another's.
+func TestAStrongReadNamesItsCallersCredential(t *testing.T) {
+	t.Parallel()
+	ts, root := startServerWithAuth(t)
+	ts.request("GET", "/v1/namespaces/a", "", bearerHeader(root)...).wantStatus(200)
+	ts.node.withLock(func() {
+		if got, want := ts.node.reads[len(ts.node.reads)-1], (fsm.ReadOptions{Strong: true, Credential: "admin"}); got != want {
+			t.Errorf("the state was read with %+v, want %+v", got, want)
+		}
+	})
+}
