@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
-	"strings"
 
 	"github.com/onced/onced/idem"
 )
@@ -33,32 +32,9 @@ func (r *Rule) locatePathKeys() error {
 	return nil
 }
 
-// findPlaceholderSegment returns the index of the segment that a route's only placeholder with this name fills.
-func findPlaceholderSegment(route, name string) (index int, ok bool) {
-	segments := strings.Split(route, "/")
-	count := 0
-	for i, segment := range segments {
-		for _, text := range placeholder[extendedSyntax].FindAllString(segment, -1) {
-			if placeholderName(text) == name {
-				count++
-				index, ok = i, text == segment && !restOfPath[extendedSyntax].MatchString("/"+segment)
-			}
-		}
-	}
-	return index, ok && count == 1
-}
-
-// placeholderName returns id for {id}, {id:[0-9]+}, {id...}, :id, <id>, <int:id> and [id].
-func placeholderName(text string) string {
-	if text[0] == '{' {
-		text, _, _ = strings.Cut(text, ":")
-	}
-	return strings.Trim(text[strings.LastIndex(text, ":")+1:], "{}<>[].")
-}
-
 // readKeyFromPath reads the key from the segment that a placeholder stands for.
 func (r *Rule) readKeyFromPath(q *http.Request, name string) (key string, present bool, err *idem.Error) {
-	if segments, ok := r.patterns[extendedSyntax].matchingSegments(q); ok {
+	if segments, ok := r.matchingSegments(q); ok {
 		key = segments[r.keySegments[name]]
 	}
 

@@ -45,7 +45,7 @@ func (rs *ruleset) findHidingRule(index int, written []Rule) *MistakeError {
 	correction := "list this route before that one"
 	if r.needsExtendedPlaceholderSyntax() {
 		correction = "narrow the path or the methods of that route"
-	} else if r.patterns[extendedSyntax].containsAnyChar(wildcard) {
+	} else if r.patterns[extendedSyntax].HasPlaceholder() {
 		correction = "give that route " + r.spellMethods("*") + ", which guards POST, PUT, PATCH and DELETE, and yields to narrower routes"
 	}
 	edit := "delete this route"

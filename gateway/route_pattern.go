@@ -19,6 +19,7 @@ const wildcard = "/" // which no real segment contains
 // placeholderSyntax is a way to read the placeholders in the paths of rules.
 type placeholderSyntax int
 
+// The syntaxes.
 const (
 	basicSyntax    placeholderSyntax = iota // {id}, :id or <id>, as a whole segment
 	extendedSyntax                          // also [id], and as a part of a segment
@@ -38,6 +39,7 @@ var (
 	}
 )
 
+// parsePathPattern reads the path of a rule.
 func parsePathPattern(route string, by placeholderSyntax) pathPattern {
 	fixed := restOfPath[by].ReplaceAllString(route, "")
 	s := pathPattern{matchesSubpaths: fixed != route}
@@ -48,6 +50,13 @@ func parsePathPattern(route string, by placeholderSyntax) pathPattern {
 	return s
 }
 
+// parseLiteralPath reads the path of a rule as if the brackets of its placeholders were text.
+func parseLiteralPath(route string) pathPattern {
+	text, below := strings.CutSuffix(route, "/*")
+	return pathPattern{strings.Split(strings.TrimSuffix(text, "/"), "/"), below}
+}
+
+// equal reports whether the patterns are written alike, apart from the names of their placeholders.
 func (p pathPattern) equal(o pathPattern) bool {
 	return p.matchesSubpaths == o.matchesSubpaths && slices.Equal(p.segments, o.segments)
 }
@@ -55,6 +64,14 @@ func (p pathPattern) equal(o pathPattern) bool {
 // containsAnyChar reports whether one of the characters is in a segment.
 func (p pathPattern) containsAnyChar(chars string) bool {
 	return slices.ContainsFunc(p.segments, func(segment string) bool { return strings.ContainsAny(segment, chars) })
+}
+
+// HasPlaceholder reports whether a segment has a placeholder.
+func (p pathPattern) HasPlaceholder() bool { return p.containsAnyChar(wildcard) }
+
+// HasSegmentMatching reports whether the expression matches in one of the segments.
+func (p pathPattern) HasSegmentMatching(re *regexp.Regexp) bool {
+	return slices.ContainsFunc(p.segments, re.MatchString)
 }
 
 // matchesPrefixOf reports whether segments start with those of p.
@@ -112,6 +129,7 @@ func (p pathPattern) covers(o pathPattern) bool {
 	return p.matchesPrefixOf(o.segments) && (p.matchesSubpaths || !o.matchesSubpaths && len(o.segments) == len(p.segments))
 }
 
+// isWiderThan reports whether p has the paths of o, and others.
 func (p pathPattern) isWiderThan(o pathPattern) bool { return p.covers(o) && !o.covers(p) }
 
 // intersection returns the path of a route for the requests that two overlapping patterns both match.

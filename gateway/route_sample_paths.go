@@ -42,21 +42,6 @@ func (p pathPattern) globs() []string {
 	return []string{glob, glob + "/"}
 }
 
-// pathReadings returns the patterns by which the router matches the rule. It leaves out those in which a
-// placeholder's brackets stand for themselves, because no caller sends /orders/{id}.
-func (r *Rule) pathReadings() []pathPattern {
-	text, below := strings.CutSuffix(r.Path, "/*")
-	literal := pathPattern{strings.Split(strings.TrimSuffix(text, "/"), "/"), below}
-
-	readings := []pathPattern{r.patterns[extendedSyntax]}
-	for _, p := range []pathPattern{r.patterns[basicSyntax], literal} {
-		if !p.containsAnyChar("{[<") && !slices.ContainsFunc(readings, p.equal) {
-			readings = append(readings, p)
-		}
-	}
-	return readings
-}
-
 // samplePaths returns the shortest path for each combination of the patterns that some path matches.
 func samplePaths(patterns []pathPattern) (paths []string, err error) {
 	type prefix struct {

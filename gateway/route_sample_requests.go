@@ -104,3 +104,15 @@ func describeSampleRequest(q *http.Request) string {
 	}
 	return text
 }
+
+// pathReadings returns the patterns by which the router matches the rule. It leaves out those in which a
+// placeholder's brackets stand for themselves, because no caller sends /orders/{id}.
+func (r *Rule) pathReadings() []pathPattern {
+	readings := []pathPattern{r.patterns[extendedSyntax]}
+	for _, p := range []pathPattern{r.patterns[basicSyntax], parseLiteralPath(r.Path)} {
+		if !p.containsAnyChar("{[<") && !slices.ContainsFunc(readings, p.equal) {
+			readings = append(readings, p)
+		}
+	}
+	return readings
+}

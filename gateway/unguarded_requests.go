@@ -57,7 +57,7 @@ func (g *Guard) warnIfUnguardedHasKey(q *http.Request, rule *Rule) bool {
 func (rs *ruleset) isUnguardedOnPurpose(q *http.Request) bool {
 	for i := range rs.rules {
 		r, path := &rs.rules[i], rs.rules[i].patterns[extendedSyntax]
-		if len(r.Methods) > 0 || r.MethodsInherited || path.matchesSubpaths || path.containsAnyChar(wildcard) || !r.matchesQuery(q) {
+		if len(r.Methods) > 0 || r.MethodsInherited || path.matchesSubpaths || path.HasPlaceholder() || !r.matchesQuery(q) {
 			continue
 		}
 		if path.matches(strings.Split(q.URL.Path, "/")) || path.matches(strings.Split(originalRequestURL(q).Path, "/")) {
