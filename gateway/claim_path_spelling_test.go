@@ -5,6 +5,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/gateway/internal/pathmatch"
 )
 
 // No text from a service or a caller makes a Location that names another host, or lets
@@ -29,7 +31,7 @@ func FuzzPathRewritingAndMatching(f *testing.F) {
 		if set.matchWithStrippedPrefix(q) != nil && !set.mayGuardAmbiguousPath(q) {
 			t.Errorf("path %q matches a rule, but mayGuardAmbiguousPath is false", s)
 		}
-		if shape := parsePathPattern(s, extendedSyntax); !shape.covers(shape) {
+		if shape := pathmatch.Parse(s, pathmatch.Extended); !shape.Covers(shape) {
 			t.Errorf("path pattern %q does not cover itself", s)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"regexp"
 
+	"github.com/onced/onced/gateway/internal/pathmatch"
 	"github.com/onced/onced/idem"
 )
 
@@ -22,7 +23,7 @@ func (r *Rule) locatePathKeys() error {
 		if k.Kind != FromPath {
 			continue
 		}
-		index, ok := findPlaceholderSegment(r.Path, k.Name)
+		index, ok := pathmatch.FindPlaceholderSegment(r.Path, k.Name)
 		if !ok {
 			return fmt.Errorf("%s needs exactly one placeholder {%s} in the path %s, "+
 				"which must fill a whole segment, as in /orders/{%[2]s}/pay", k, k.Name, r.Path)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/pathmatch"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -300,7 +301,7 @@ func FuzzSamplePaths(f *testing.F) {
 		}
 		matches := func(path string) (by [3]bool) {
 			for i := range by {
-				by[i] = set.rules[i].patterns[extendedSyntax].matches(strings.Split(path, "/"))
+				by[i] = set.rules[i].patterns[pathmatch.Extended].Matches(strings.Split(path, "/"))
 			}
 			return by
 		}

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/pathmatch"
 )
 
 // This file finds rules that do not get the requests that their path suggests. The router cannot give them
@@ -27,7 +29,7 @@ func (rs *ruleset) findHidingRule(index int, written []Rule) *MistakeError {
 		guards := r.guardsMethod(method)
 		switch {
 		case !guards && len(r.Methods) > 0:
-		case !other.enforces(q) || !other.patterns[extendedSyntax].isWiderThan(r.patterns[extendedSyntax]):
+		case !other.enforces(q) || !other.patterns[pathmatch.Extended].IsWiderThan(r.patterns[pathmatch.Extended]):
 			if guards {
 				kept = append(kept, method)
 			}
@@ -45,7 +47,7 @@ func (rs *ruleset) findHidingRule(index int, written []Rule) *MistakeError {
 	correction := "list this route before that one"
 	if r.needsExtendedPlaceholderSyntax() {
 		correction = "narrow the path or the methods of that route"
-	} else if r.patterns[extendedSyntax].HasPlaceholder() {
+	} else if r.patterns[pathmatch.Extended].HasPlaceholder() {
 		correction = "give that route " + r.spellMethods("*") + ", which guards POST, PUT, PATCH and DELETE, and yields to narrower routes"
 	}
 	edit := "delete this route"
@@ -76,8 +78,8 @@ func (rs *ruleset) warnOfRulesAfterWiderOnes(log *slog.Logger) {
 	for i := range rs.rules {
 		for j := range i {
 			narrow, wide := &rs.rules[i], &rs.rules[j]
-			n, w := narrow.patterns[extendedSyntax], wide.patterns[extendedSyntax]
-			if w.isWiderThan(n) && w.matches(strings.Split(n.examplePath(), "/")) {
+			n, w := narrow.patterns[pathmatch.Extended], wide.patterns[pathmatch.Extended]
+			if w.IsWiderThan(n) && w.Matches(strings.Split(n.ExamplePath(), "/")) {
 				log.Warn("a route is listed after a wider one: list it first", "route", narrow.Path, "wider", wide.Path)
 			}
 		}
@@ -107,10 +109,10 @@ func (rs *ruleset) findTiedRules() error {
 }
 
 func newTiedRulesError(q *http.Request, hidden, other *Rule) *MistakeError {
-	h, o := hidden.patterns[extendedSyntax], other.patterns[extendedSyntax]
+	h, o := hidden.patterns[pathmatch.Extended], other.patterns[pathmatch.Extended]
 	remedy := fmt.Sprintf("add a route for %s before both, with the settings of this route. "+
-		"To keep today's behaviour, give the new route the settings of %s", h.intersection(o), other.pathAndQuery())
-	if h.covers(o) {
+		"To keep today's behaviour, give the new route the settings of %s", h.Intersection(o), other.pathAndQuery())
+	if h.Covers(o) {
 		remedy = "the two have the same paths, so list all their methods in one route. To keep today's behaviour, delete this route"
 	}
 	if other.enforcesAnyMethod() && other.KeyOptional {
@@ -137,10 +139,10 @@ func (rs *ruleset) findTiedRuleThatPasses(q *http.Request, hidden *Rule) (tied *
 
 	for i := range rs.rules {
 		other := &rs.rules[i]
-		h, o := hidden.patterns[extendedSyntax], other.patterns[extendedSyntax]
+		h, o := hidden.patterns[pathmatch.Extended], other.patterns[pathmatch.Extended]
 		switch {
-		case other == hidden, !other.matchesQuery(q), o.isWiderThan(h):
-		case h.isWiderThan(o), hidden.Query == "" && other.hasSamePathAs(hidden): // an exception, made on purpose
+		case other == hidden, !other.matchesQuery(q), o.IsWiderThan(h):
+		case h.IsWiderThan(o), hidden.Query == "" && other.hasSamePathAs(hidden): // an exception, made on purpose
 			return nil
 		case other == chosen, tied == nil && !other.enforces(q):
 			tied = other

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/pathmatch"
 )
 
 // This file makes requests that stand for all others, so that the router itself can say what a list of
@@ -16,15 +18,15 @@ const maxSampledParams = 3
 
 // samplePathsOfRules returns one path for each combination of the rules that some path matches.
 func samplePathsOfRules(rules []Rule) ([]string, error) {
-	var patterns []pathPattern
+	var patterns []pathmatch.Pattern
 	for i := range rules {
 		for _, p := range rules[i].pathReadings() {
-			if !slices.ContainsFunc(patterns, p.equal) {
+			if !slices.ContainsFunc(patterns, p.Equal) {
 				patterns = append(patterns, p)
 			}
 		}
 	}
-	return samplePaths(patterns)
+	return pathmatch.SamplePaths(patterns)
 }
 
 // narrowedToPath returns a copy that routes this path in the same way, without the rules that do not match it.
@@ -33,7 +35,7 @@ func (rs *ruleset) narrowedToPath(path string) *ruleset {
 	narrowed.rules = nil
 	for i := range rs.rules {
 		r := &rs.rules[i]
-		if r.matchesPath(path) || r.patterns[basicSyntax].matches(segments) || r.patterns[extendedSyntax].matches(segments) {
+		if r.matchesPath(path) || r.patterns[pathmatch.Basic].Matches(segments) || r.patterns[pathmatch.Extended].Matches(segments) {
 			narrowed.rules = append(narrowed.rules, *r)
 		}
 	}
@@ -107,10 +109,10 @@ func describeSampleRequest(q *http.Request) string {
 
 // pathReadings returns the patterns by which the router matches the rule. It leaves out those in which a
 // placeholder's brackets stand for themselves, because no caller sends /orders/{id}.
-func (r *Rule) pathReadings() []pathPattern {
-	readings := []pathPattern{r.patterns[extendedSyntax]}
-	for _, p := range []pathPattern{r.patterns[basicSyntax], parseLiteralPath(r.Path)} {
-		if !p.containsAnyChar("{[<") && !slices.ContainsFunc(readings, p.equal) {
+func (r *Rule) pathReadings() []pathmatch.Pattern {
+	readings := []pathmatch.Pattern{r.patterns[pathmatch.Extended]}
+	for _, p := range []pathmatch.Pattern{r.patterns[pathmatch.Basic], pathmatch.ParseLiteral(r.Path)} {
+		if !p.ContainsAnyChar("{[<") && !slices.ContainsFunc(readings, p.Equal) {
 			readings = append(readings, p)
 		}
 	}

@@ -3,6 +3,8 @@ package gateway
 import (
 	"net/http"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/pathmatch"
 )
 
 // An operation takes the place of the method and the path in a record. So the digest has what else
@@ -30,10 +32,10 @@ func (r *Rule) wildcardValues(q *http.Request) []string {
 // matchingSegments returns the decoded segments of the path of q that the route matches. That may be
 // the path from before http.StripPrefix.
 func (r *Rule) matchingSegments(q *http.Request) (segments []string, ok bool) {
-	p := r.patterns[extendedSyntax]
-	if segments = strings.Split(q.URL.Path, "/"); p.matches(segments) {
+	p := r.patterns[pathmatch.Extended]
+	if segments = strings.Split(q.URL.Path, "/"); p.Matches(segments) {
 		return segments, true
 	}
 	segments = strings.Split(originalRequestURL(q).Path, "/")
-	return segments, p.matches(segments)
+	return segments, p.Matches(segments)
 }

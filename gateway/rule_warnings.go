@@ -3,6 +3,8 @@ package gateway
 import (
 	"cmp"
 	"slices"
+
+	"github.com/onced/onced/gateway/internal/pathmatch"
 )
 
 // This file warns of settings under which requests are compared less, or more, strictly than it seems.
@@ -34,7 +36,7 @@ func (g *Guard) describeRoutesCoveredByOperation(r *Rule, set *ruleset) string {
 	}
 	// If the id in the path is the key, the paths of one action must share their operation.
 	switch keyInPath := len(r.keySegments) > 0; {
-	case keyInPath && r.patterns[extendedSyntax].matchesSubpaths:
+	case keyInPath && r.patterns[pathmatch.Extended].MatchesSubpaths:
 		return "all paths below its key"
 	case !keyInPath && slices.ContainsFunc(set.rules, shares):
 		return "the paths of several routes"

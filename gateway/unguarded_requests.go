@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/onced/onced/gateway/internal/pathmatch"
 	"github.com/onced/onced/idem"
 )
 
@@ -56,11 +57,11 @@ func (g *Guard) warnIfUnguardedHasKey(q *http.Request, rule *Rule) bool {
 // those that do not guard a request, a wider one that is listed first gets it.
 func (rs *ruleset) isUnguardedOnPurpose(q *http.Request) bool {
 	for i := range rs.rules {
-		r, path := &rs.rules[i], rs.rules[i].patterns[extendedSyntax]
-		if len(r.Methods) > 0 || r.MethodsInherited || path.matchesSubpaths || path.HasPlaceholder() || !r.matchesQuery(q) {
+		r, path := &rs.rules[i], rs.rules[i].patterns[pathmatch.Extended]
+		if len(r.Methods) > 0 || r.MethodsInherited || path.MatchesSubpaths || path.HasPlaceholder() || !r.matchesQuery(q) {
 			continue
 		}
-		if path.matches(strings.Split(q.URL.Path, "/")) || path.matches(strings.Split(originalRequestURL(q).Path, "/")) {
+		if path.Matches(strings.Split(q.URL.Path, "/")) || path.Matches(strings.Split(originalRequestURL(q).Path, "/")) {
 			return true
 		}
 	}

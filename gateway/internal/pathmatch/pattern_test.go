@@ -1,4 +1,4 @@
-package gateway
+package pathmatch
 
 import (
 	"regexp"

@@ -1,4 +1,4 @@
-package gateway
+package pathmatch
 
 import (
 	"cmp"
@@ -8,41 +8,41 @@ import (
 	"strings"
 )
 
-// pathPattern is the path of a rule, split into segments.
-type pathPattern struct {
+// Pattern is the path of a rule, split into segments.
+type Pattern struct {
 	segments        []string // with wildcard in place of each placeholder
-	matchesSubpaths bool     // the path ends in /*
+	MatchesSubpaths bool     // the path ends in /*
 }
 
 const wildcard = "/" // which no real segment contains
 
-// placeholderSyntax is a way to read the placeholders in the paths of rules.
-type placeholderSyntax int
+// Syntax is a way to read the placeholders in the paths of rules.
+type Syntax int
 
 // The syntaxes.
 const (
-	basicSyntax    placeholderSyntax = iota // {id}, :id or <id>, as a whole segment
-	extendedSyntax                          // also [id], and as a part of a segment
+	Basic    Syntax = iota // {id}, :id or <id>, as a whole segment
+	Extended               // also [id], and as a part of a segment
 )
 
 const braces = `\{[^{}]+(\{[0-9,]+\}[^{}]*)*\}`
 
 var (
 	placeholder = [...]*regexp.Regexp{
-		basicSyntax:    regexp.MustCompile(`^(` + braces + `|:\w+|<[^<>]+>)$`),
-		extendedSyntax: regexp.MustCompile(braces + `|^:\w+|<[^<>]+>|\[[A-Za-z_][\w-]*\]`),
+		Basic:    regexp.MustCompile(`^(` + braces + `|:\w+|<[^<>]+>)$`),
+		Extended: regexp.MustCompile(braces + `|^:\w+|<[^<>]+>|\[[A-Za-z_][\w-]*\]`),
 	}
 	// restOfPath matches a last segment that routers take for all that follows.
 	restOfPath = [...]*regexp.Regexp{
-		basicSyntax:    regexp.MustCompile(`/(\*|\{\w+(\.\.\.|:path)\}|<path:\w+>)$`),
-		extendedSyntax: regexp.MustCompile(`/(\*|\{\w+(\.\.\.|:path)\}|<path:\w+>|\[\.\.\.\w+\]|\[\[\.\.\.\w+\]\])$`),
+		Basic:    regexp.MustCompile(`/(\*|\{\w+(\.\.\.|:path)\}|<path:\w+>)$`),
+		Extended: regexp.MustCompile(`/(\*|\{\w+(\.\.\.|:path)\}|<path:\w+>|\[\.\.\.\w+\]|\[\[\.\.\.\w+\]\])$`),
 	}
 )
 
-// parsePathPattern reads the path of a rule.
-func parsePathPattern(route string, by placeholderSyntax) pathPattern {
+// Parse reads the path of a rule.
+func Parse(route string, by Syntax) Pattern {
 	fixed := restOfPath[by].ReplaceAllString(route, "")
-	s := pathPattern{matchesSubpaths: fixed != route}
+	s := Pattern{MatchesSubpaths: fixed != route}
 	s.segments = strings.Split(strings.TrimSuffix(strings.TrimSuffix(fixed, "{$}"), "/"), "/")
 	for i, segment := range s.segments {
 		s.segments[i] = placeholder[by].ReplaceAllString(segment, wildcard)
@@ -50,32 +50,32 @@ func parsePathPattern(route string, by placeholderSyntax) pathPattern {
 	return s
 }
 
-// parseLiteralPath reads the path of a rule as if the brackets of its placeholders were text.
-func parseLiteralPath(route string) pathPattern {
+// ParseLiteral reads the path of a rule as if the brackets of its placeholders were text.
+func ParseLiteral(route string) Pattern {
 	text, below := strings.CutSuffix(route, "/*")
-	return pathPattern{strings.Split(strings.TrimSuffix(text, "/"), "/"), below}
+	return Pattern{strings.Split(strings.TrimSuffix(text, "/"), "/"), below}
 }
 
-// equal reports whether the patterns are written alike, apart from the names of their placeholders.
-func (p pathPattern) equal(o pathPattern) bool {
-	return p.matchesSubpaths == o.matchesSubpaths && slices.Equal(p.segments, o.segments)
+// Equal reports whether the patterns are written alike, apart from the names of their placeholders.
+func (p Pattern) Equal(o Pattern) bool {
+	return p.MatchesSubpaths == o.MatchesSubpaths && slices.Equal(p.segments, o.segments)
 }
 
-// containsAnyChar reports whether one of the characters is in a segment.
-func (p pathPattern) containsAnyChar(chars string) bool {
+// ContainsAnyChar reports whether one of the characters is in a segment.
+func (p Pattern) ContainsAnyChar(chars string) bool {
 	return slices.ContainsFunc(p.segments, func(segment string) bool { return strings.ContainsAny(segment, chars) })
 }
 
 // HasPlaceholder reports whether a segment has a placeholder.
-func (p pathPattern) HasPlaceholder() bool { return p.containsAnyChar(wildcard) }
+func (p Pattern) HasPlaceholder() bool { return p.ContainsAnyChar(wildcard) }
 
 // HasSegmentMatching reports whether the expression matches in one of the segments.
-func (p pathPattern) HasSegmentMatching(re *regexp.Regexp) bool {
+func (p Pattern) HasSegmentMatching(re *regexp.Regexp) bool {
 	return slices.ContainsFunc(p.segments, re.MatchString)
 }
 
 // matchesPrefixOf reports whether segments start with those of p.
-func (p pathPattern) matchesPrefixOf(segments []string) bool {
+func (p Pattern) matchesPrefixOf(segments []string) bool {
 	return len(segments) >= len(p.segments) && slices.EqualFunc(p.segments, segments[:len(p.segments)], segmentMatches)
 }
 
@@ -100,22 +100,22 @@ func segmentMatches(want, got string) bool {
 	return begins && ends && rest != ""
 }
 
-// matches reports whether the segments of a request's path match the pattern.
-func (p pathPattern) matches(segments []string) bool {
+// Matches reports whether the segments of a request's path match the pattern.
+func (p Pattern) Matches(segments []string) bool {
 	if !p.matchesPrefixOf(segments) {
 		return false
 	}
 	rest := segments[len(p.segments):]
-	if p.matchesSubpaths {
+	if p.MatchesSubpaths {
 		return len(rest) > 0
 	}
 	return len(rest) == 0 || len(rest) == 1 && rest[0] == ""
 }
 
-// examplePath returns a path that matches the pattern, and no narrower one.
-func (p pathPattern) examplePath() string {
+// ExamplePath returns a path that matches the pattern, and no narrower one.
+func (p Pattern) ExamplePath() string {
 	segments := slices.Clone(p.segments)
-	if p.matchesSubpaths {
+	if p.MatchesSubpaths {
 		segments = append(segments, wildcard, wildcard)
 	}
 	for i := range segments {
@@ -124,16 +124,16 @@ func (p pathPattern) examplePath() string {
 	return cmp.Or(strings.Join(segments, "/"), "/")
 }
 
-// covers reports whether the paths of o are paths of p.
-func (p pathPattern) covers(o pathPattern) bool {
-	return p.matchesPrefixOf(o.segments) && (p.matchesSubpaths || !o.matchesSubpaths && len(o.segments) == len(p.segments))
+// Covers reports whether the paths of o are paths of p.
+func (p Pattern) Covers(o Pattern) bool {
+	return p.matchesPrefixOf(o.segments) && (p.MatchesSubpaths || !o.MatchesSubpaths && len(o.segments) == len(p.segments))
 }
 
-// isWiderThan reports whether p has the paths of o, and others.
-func (p pathPattern) isWiderThan(o pathPattern) bool { return p.covers(o) && !o.covers(p) }
+// IsWiderThan reports whether p has the paths of o, and others.
+func (p Pattern) IsWiderThan(o Pattern) bool { return p.Covers(o) && !o.Covers(p) }
 
-// intersection returns the path of a route for the requests that two overlapping patterns both match.
-func (p pathPattern) intersection(o pathPattern) string {
+// Intersection returns the path of a route for the requests that two overlapping patterns both match.
+func (p Pattern) Intersection(o Pattern) string {
 	if len(p.segments) < len(o.segments) {
 		p, o = o, p
 	}
@@ -152,7 +152,7 @@ func (p pathPattern) intersection(o pathPattern) string {
 	for i := range segments {
 		segments[i] = strings.ReplaceAll(segments[i], wildcard, fmt.Sprintf("{id%d}", i))
 	}
-	if p.matchesSubpaths && o.matchesSubpaths {
+	if p.MatchesSubpaths && o.MatchesSubpaths {
 		segments = append(segments, "*")
 	}
 	return strings.Join(segments, "/")

@@ -1,4 +1,4 @@
-package gateway
+package pathmatch
 
 import (
 	"errors"
@@ -30,20 +30,20 @@ type globRest struct {
 }
 
 // globs returns the paths of p, in lower case.
-func (p pathPattern) globs() []string {
+func (p Pattern) globs() []string {
 	segments := make([]string, len(p.segments))
 	for i, segment := range p.segments {
 		segments[i] = strings.ReplaceAll(strings.ToLower(segment), wildcard, oneChar+moreChars)
 	}
 	glob := strings.Join(segments, "/")
-	if p.matchesSubpaths {
+	if p.MatchesSubpaths {
 		return []string{glob + "/" + anyTail}
 	}
 	return []string{glob, glob + "/"}
 }
 
-// samplePaths returns the shortest path for each combination of the patterns that some path matches.
-func samplePaths(patterns []pathPattern) (paths []string, err error) {
+// SamplePaths returns the shortest path for each combination of the patterns that some path matches.
+func SamplePaths(patterns []Pattern) (paths []string, err error) {
 	type prefix struct {
 		path  string
 		rests []globRest

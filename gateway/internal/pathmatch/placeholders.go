@@ -1,19 +1,19 @@
-package gateway
+package pathmatch
 
 import (
 	"regexp"
 	"strings"
 )
 
-// findPlaceholderSegment returns the index of the segment that a route's only placeholder with this name fills.
-func findPlaceholderSegment(route, name string) (index int, ok bool) {
+// FindPlaceholderSegment returns the index of the segment that a route's only placeholder with this name fills.
+func FindPlaceholderSegment(route, name string) (index int, ok bool) {
 	segments := strings.Split(route, "/")
 	count := 0
 	for i, segment := range segments {
-		for _, text := range placeholder[extendedSyntax].FindAllString(segment, -1) {
+		for _, text := range placeholder[Extended].FindAllString(segment, -1) {
 			if placeholderName(text) == name {
 				count++
-				index, ok = i, text == segment && !restOfPath[extendedSyntax].MatchString("/"+segment)
+				index, ok = i, text == segment && !restOfPath[Extended].MatchString("/"+segment)
 			}
 		}
 	}
@@ -28,16 +28,16 @@ func placeholderName(text string) string {
 	return strings.Trim(text[strings.LastIndex(text, ":")+1:], "{}<>[].")
 }
 
-// valueExtractor reads from a path what the placeholders of one pattern stand for.
-type valueExtractor struct {
-	pattern pathPattern
+// Extractor reads from a path what the placeholders of one pattern stand for.
+type Extractor struct {
+	pattern Pattern
 	// partial has, by its index, an expression for each segment that has both text and placeholders.
 	// The expression has a group for each placeholder.
 	partial map[int]*regexp.Regexp
 }
 
-// newValueExtractor returns the extractor for the paths of p.
-func newValueExtractor(p pathPattern) valueExtractor {
+// NewExtractor returns the extractor for the paths of p.
+func NewExtractor(p Pattern) Extractor {
 	compiled := map[int]*regexp.Regexp{}
 	for i, segment := range p.segments {
 		if segment != wildcard && strings.Contains(segment, wildcard) {
@@ -45,12 +45,12 @@ func newValueExtractor(p pathPattern) valueExtractor {
 			compiled[i] = regexp.MustCompile(`(?is)^` + strings.ReplaceAll(text, wildcard, `(.+?)`) + `$`)
 		}
 	}
-	return valueExtractor{p, compiled}
+	return Extractor{p, compiled}
 }
 
 // Values returns the text that each placeholder matches, and then the rest of the path without a final
 // slash. The pattern must match the segments. Stored digests cover the result, so it must not change.
-func (e valueExtractor) Values(segments []string) (values []string) {
+func (e Extractor) Values(segments []string) (values []string) {
 	for i, want := range e.pattern.segments {
 		if want == wildcard {
 			values = append(values, segments[i])
@@ -62,7 +62,7 @@ func (e valueExtractor) Values(segments []string) (values []string) {
 			}
 		}
 	}
-	if e.pattern.matchesSubpaths {
+	if e.pattern.MatchesSubpaths {
 		values = append(values, strings.TrimSuffix(strings.Join(segments[len(e.pattern.segments):], "/"), "/"))
 	}
 	return values
