@@ -148,15 +148,3 @@ func (r *Rule) currentAndFormerIgnoreLists(size int) [][]Pattern {
 	}
 	return lists
 }
-
-// withoutQuery returns the request as if it had no query.
-func (req *bufferedRequest) withoutQuery() *bufferedRequest {
-	if req.decoded != nil {
-		return req.decoded.withoutQuery()
-	}
-	bare, address := *req, *req.r.URL
-	address.RawQuery = ""
-	bare.r = req.r.WithContext(req.r.Context())
-	bare.r.URL = &address
-	return &bare
-}

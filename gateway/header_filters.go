@@ -68,10 +68,6 @@ var protectedHeaders = map[string]bool{
 	"Host": true, "Idempotent-Replayed": true, "Transfer-Encoding": true, correlationHeader: true,
 }
 
-// methodOverrideHeaders are headers that make some upstreams treat a request as one with another
-// method.
-var methodOverrideHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
-
 // rejectAmbiguousHeaders refuses a request that the upstream could read differently from the
 // guard. It also checks unguarded requests.
 func (r *Rule) rejectAmbiguousHeaders(q *http.Request) *idem.Error {

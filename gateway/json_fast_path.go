@@ -6,34 +6,8 @@ import (
 	"strconv"
 )
 
-// This file writes and reads the JSON that every request needs, without reflection. The
-// results are those of the library for the tags of the types.
-
-// marshalCanonical returns f as JSON, with its members in canonical order.
-func (f *requestDigestFields) marshalCanonical() jsontext.Value {
-	b := append(make([]byte, 0, 192), '{')
-	list := func(name string, values []string) {
-		if len(values) > 0 {
-			b = append(appendJSONStringArray(append(b, name...), values), ',')
-		}
-	}
-	sum := func(name, value string) {
-		if value != "" {
-			b = append(appendJSONString(append(b, name...), value), ',')
-		}
-	}
-	list(`"account":`, f.Account)
-	list(`"contentEncoding":`, f.Encoding)
-	b = append(appendJSONStringArray(append(b, `"contentType":`...), f.Type), ',')
-	sum(`"json":`, f.JSON)
-	list(`"method":`, f.Method)
-	sum(`"parts":`, f.Parts)
-	b = append(appendJSONString(append(b, `"query":`...), f.Query), ',')
-	sum(`"raw":`, f.Raw)
-	list(`"route":`, f.Route)
-	b[len(b)-1] = '}'
-	return b
-}
+// This file writes and reads the JSON of a stored response without reflection, because every request
+// needs it. The results are those of the library for the tags of storedResponseJSON.
 
 func appendJSONStringArray(b []byte, list []string) []byte {
 	b = append(b, '[')

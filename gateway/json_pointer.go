@@ -7,56 +7,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/onced/onced/idem"
 )
 
-// Match is a condition on a JSON document: the value at Pointer equals Value. A rule
-// recognises a success or a soft failure inside a 2xx by it.
-type Match struct {
-	Pointer jsontext.Pointer
-	Value   string // canonical JSON
-}
-
-// UnmarshalText parses a condition such as "/success=false". If the part after "=" is
-// not JSON it is taken as a string, as in "/status=rejected".
-func (m *Match) UnmarshalText(b []byte) error {
-	pointer, value, ok := strings.Cut(string(b), "=")
-	if !ok {
-		return fmt.Errorf("%q is not POINTER=VALUE, as in /success=false", b)
-	}
-	if err := validateJSONPointer(strings.TrimPrefix(pointer, literalMark)); err != nil {
-		return err
-	}
-	form, refused := idem.Canonical(jsontext.Value(value))
-	if refused != nil {
-		quoted, err := jsontext.AppendQuote(nil, value)
-		if err != nil {
-			return fmt.Errorf("%q is not valid UTF-8", value)
-		}
-		if form, refused = idem.Canonical(quoted); refused != nil {
-			return refused
-		}
-	}
-	*m = Match{jsontext.Pointer(pointer), string(form)}
-	return nil
-}
-
-// matchesJSON reports whether the JSON document body satisfies the condition.
-func (m *Match) matchesJSON(body jsontext.Value) bool {
-	v, ok := lookupJSONPointer(body, m.Pointer)
-	return ok && m.equalsValue(v)
-}
-
-func (m *Match) equalsValue(v jsontext.Value) bool {
-	form, refused := idem.Canonical(v)
-	return refused == nil && string(form) == m.Value
-}
-
-func matchesAny(conditions []Match, body jsontext.Value) bool {
-	return slices.ContainsFunc(conditions, func(m Match) bool { return m.matchesJSON(body) })
-}
-
+// validateJSONPointer refuses a text that points to no member or element of a document.
 func validateJSONPointer(s string) error {
 	if !strings.HasPrefix(s, "/") || !jsontext.Pointer(s).IsValid() {
 		return fmt.Errorf("%q is not a JSON pointer such as /idempotencyKey", s)
@@ -118,20 +71,8 @@ func lookupJSONPointer(doc jsontext.Value, p jsontext.Pointer) (jsontext.Value, 
 	return v.Clone(), true
 }
 
-// Pattern is a JSON pointer in which "*" matches any member or index.
-type Pattern string
-
-// UnmarshalText parses a pattern such as "/sentAt" or "/trace/*".
-func (p *Pattern) UnmarshalText(b []byte) error {
-	if err := validateJSONPointer(strings.TrimPrefix(string(b), literalMark)); err != nil {
-		return err
-	}
-	*p = Pattern(b)
-	return nil
-}
-
 // removeJSONFields returns a well-formed document without the values that the patterns match.
-func removeJSONFields(doc jsontext.Value, patterns []Pattern) (jsontext.Value, error) {
+func removeJSONFields[P ~string](doc jsontext.Value, patterns []P) (jsontext.Value, error) {
 	paths := make([][]string, len(patterns))
 	for i, p := range patterns {
 		for token := range jsontext.Pointer(p).Tokens() {
@@ -209,4 +150,47 @@ func descendJSONPaths(paths [][]string, name string) (below [][]string, ends boo
 		below = append(below, p[1:])
 	}
 	return below, false
+}
+
+// isJSONObjectOrArray reports whether b is a JSON object or array, however leniently it is parsed.
+func isJSONObjectOrArray(b []byte) bool {
+	v := jsontext.Value(b)
+	return (v.Kind() == '{' || v.Kind() == '[') && v.IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+}
+
+// splitJSONPointer returns the names and indexes in a pointer.
+func splitJSONPointer(pointer string) []string {
+	return slices.Collect(jsontext.Pointer(pointer).Tokens())
+}
+
+func jsonDocumentHasPath(doc []byte, path []string) bool {
+	dec := jsontext.NewDecoder(bytes.NewBuffer(doc),
+		jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	return nextJSONValueHasPath(dec, path)
+}
+
+// nextJSONValueHasPath reads one value of a well-formed document, and reports whether it has something
+// other than null at path. An array stands for each of its elements.
+func nextJSONValueHasPath(d *jsontext.Decoder, path []string) bool {
+	kind := d.PeekKind()
+	if len(path) == 0 || kind != '[' && kind != '{' {
+		return d.SkipValue() == nil && len(path) == 0 && kind != 'n'
+	}
+	_, err := d.ReadToken()
+	for err == nil && !slices.Contains([]jsontext.Kind{']', '}', 0}, d.PeekKind()) {
+		rest := path
+		if kind == '{' {
+			var name jsontext.Token
+			if name, err = d.ReadToken(); err != nil || name.String() != path[0] {
+				err = d.SkipValue()
+				continue
+			}
+			rest = path[1:]
+		}
+		if nextJSONValueHasPath(d, rest) {
+			return true
+		}
+	}
+	_, _ = d.ReadToken() // the closing bracket
+	return false
 }

@@ -72,3 +72,18 @@ func everyValueAtPath(doc jsontext.Value, path []string) (values []jsontext.Valu
 	}
 	return values
 }
+
+// matchesJSON reports whether the JSON document body satisfies the condition.
+func (m *Match) matchesJSON(body jsontext.Value) bool {
+	v, ok := lookupJSONPointer(body, m.Pointer)
+	return ok && m.equalsValue(v)
+}
+
+func (m *Match) equalsValue(v jsontext.Value) bool {
+	form, refused := idem.Canonical(v)
+	return refused == nil && string(form) == m.Value
+}
+
+func matchesAny(conditions []Match, body jsontext.Value) bool {
+	return slices.ContainsFunc(conditions, func(m Match) bool { return m.matchesJSON(body) })
+}

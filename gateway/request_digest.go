@@ -6,11 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json/jsontext"
-	"fmt"
 	"mime"
-	"net"
-	"net/http"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,94 +14,6 @@ import (
 
 	"github.com/onced/onced/idem"
 )
-
-// bufferedRequest is a guarded request whose body has been read.
-type bufferedRequest struct {
-	r      *http.Request
-	body   []byte
-	parsed bool // body was made from the form that an outer handler has parsed
-
-	jsonChecked bool // doc and refused are set
-	doc         jsontext.Value
-	refused     *idem.Error
-
-	form    formFields       // set by decompressAndParseBody; nil: the body is no form
-	decoded *bufferedRequest // the result of decompressAndParseBody, if the key was found only there
-}
-
-const bodyConsumedMessage = "an earlier handler has read the body, so requests cannot be compared and are not run: put the guard before that handler, or let it restore Request.Body"
-
-// restoreBodyFromParsedForm reports whether the whole body is known, although outer handlers may have read
-// from it. If they have parsed a form, that is used as the body.
-func (req *bufferedRequest) restoreBodyFromParsedForm() bool {
-	q := req.r
-	switch {
-	case len(req.body) > 0:
-		// A body that was replaced, for example by its decoded form, may have any length.
-		return int64(len(req.body)) >= q.ContentLength || !slices.Contains(serverBodyTypes, fmt.Sprintf("%T", q.Body))
-	case q.MultipartForm != nil:
-		return false
-	case len(q.PostForm) > 0:
-		req.body, req.parsed = []byte(q.PostForm.Encode()), true
-		return true
-	}
-	return q.ContentLength <= 0
-}
-
-// serverBodyTypes are the types of the bodies that net/http hands to a handler.
-var serverBodyTypes = []string{"*http.body", "*http.expectContinueReader", "*http.http2requestBody", "*http2.requestBody"}
-
-// hasJSONContentType reports whether the request declares its body as JSON.
-func (req *bufferedRequest) hasJSONContentType() bool {
-	media := req.r.Header.Get("Content-Type")
-	var err error
-	if media != "application/json" {
-		media, _, err = mime.ParseMediaType(media)
-	}
-	return err == nil && len(req.r.Header["Content-Encoding"]) == 0 &&
-		(media == "application/json" || strings.HasSuffix(media, "+json"))
-}
-
-// parseJSONBody returns the body as a JSON document, or nil if it is not JSON. A malformed
-// document, including one with a duplicate member, is refused: the service might read a
-// different key from it. A body that starts like an object is also read if it is not
-// declared as JSON, because the service may do the same.
-func (req *bufferedRequest) parseJSONBody() (jsontext.Value, *idem.Error) {
-	if req.jsonChecked {
-		return req.doc, req.refused
-	}
-	req.jsonChecked = true
-	trimmed := bytes.TrimLeft(req.body, " \t\r\n")
-	says := req.hasJSONContentType()
-	if len(trimmed) == 0 || !says && trimmed[0] != '{' {
-		return nil, nil
-	}
-	doc := jsontext.Value(req.body)
-	if !doc.IsValid() {
-		if says || trimmed[0] == '{' {
-			req.refused = &idem.Error{
-				Code:   idem.CodeInvalidRequest,
-				Detail: "the body is not well-formed JSON (or has a duplicate field)",
-			}
-		}
-		return nil, req.refused
-	}
-	req.doc = doc
-	return doc, nil
-}
-
-// valueAtPointer returns the value that pointer points to in the body.
-func (req *bufferedRequest) valueAtPointer(pointer string) (jsontext.Value, bool, *idem.Error) {
-	if req.form != nil {
-		return req.form.valueAtPointer(pointer)
-	}
-	doc, err := req.parseJSONBody()
-	if err != nil || doc == nil {
-		return nil, false, err
-	}
-	v, ok := lookupJSONPointer(doc, jsontext.Pointer(pointer))
-	return v, ok, nil
-}
 
 // requestDigestFields is what the digest of a request covers: the query, the type of the body, and
 // the digest of the body. For JSON that is the digest of its canonical form, otherwise
@@ -119,11 +27,12 @@ type requestDigestFields struct {
 	Parts    string   `json:"parts,omitempty"`   // of a multipart body
 	Account  []string `json:"account,omitempty"` // chosen by the caller
 	Method   []string `json:"method,omitempty"`  // values of override headers (see methodOverrideHeaders)
-	Route    []string `json:"route,omitempty"`   // under an operation: see Rule.methodAndWildcardValues
+	Route    []string `json:"route,omitempty"`   // under an operation: the method, and what the placeholders match
 }
 
 // digestFields returns the fields that do not depend on the route, so neither Account nor Route.
-func (req *bufferedRequest) digestFields(ignore []Pattern) *requestDigestFields {
+// ignore has the JSON pointers that do not count, in which "*" matches any member or index.
+func (req *bufferedRequest) digestFields[P ~string](ignore []P) *requestDigestFields {
 	if req.decoded != nil { // a retry may compress the same body to other bytes
 		return req.decoded.digestFields(ignore)
 	}
@@ -184,7 +93,7 @@ func quoteIfInvalidUTF8(s string) string {
 
 // digestJSON returns the digest of a document's canonical form, without what ignore
 // matches. ok is false if the document has no canonical form.
-func digestJSON(doc jsontext.Value, ignore []Pattern) (sum string, ok bool) {
+func digestJSON[P ~string](doc jsontext.Value, ignore []P) (sum string, ok bool) {
 	if len(ignore) > 0 {
 		kept, err := removeJSONFields(doc, ignore)
 		if err != nil {
@@ -196,6 +105,7 @@ func digestJSON(doc jsontext.Value, ignore []Pattern) (sum string, ok bool) {
 	return sum, refused == nil
 }
 
+// quoteEachIfInvalidUTF8 is quoteIfInvalidUTF8 for a list.
 func quoteEachIfInvalidUTF8(list []string) []string {
 	out := make([]string, len(list))
 	for i, s := range list {
@@ -204,82 +114,56 @@ func quoteEachIfInvalidUTF8(list []string) []string {
 	return out
 }
 
-// operationName returns the stable name of the operation: that of the rule, or else the
-// method and the path as it was sent, without the query. If the name is too long, its
-// digest is used.
-func (r *Rule) operationName(q *http.Request) string {
-	if r.Operation != "" {
-		return r.Operation
-	}
-	return operationFromMethodAndPath(q.Method, q.URL.EscapedPath())
-}
-
-func operationFromMethodAndPath(method, path string) string {
-	name := strings.ToUpper(method) + " " + path
-	if idem.CheckOperation(name) == nil {
-		return name
-	}
-	quoted, _ := jsontext.AppendQuote(nil, strings.ToValidUTF8(name, "?"))
-	sum, _ := idem.Digest(quoted) // a JSON string always has one
-	return strings.ToUpper(method) + " " + sum
-}
-
-func (r *Rule) validateAccountHeaders() error {
-	r.Accounts = slices.Clone(r.Accounts)
-	for i, name := range r.Accounts {
-		if !idem.IsHeaderName(name) {
-			return fmt.Errorf("accounts: %q is not a header name", name)
-		}
-		r.Accounts[i] = http.CanonicalHeaderKey(name)
-	}
-	return nil
-}
-
-// isAccountHeader reports whether a header chooses an account. The same request for
-// another account is a different request.
-func (r *Rule) isAccountHeader(header string) bool {
-	if r.Accounts == nil {
-		return accountNames.matches(header)
-	}
-	return slices.ContainsFunc(r.Accounts, func(name string) bool { return isSameHeaderName(name, header) })
-}
-
-// extractAccountHeaders returns the headers that choose the account, as names and values.
-func (r *Rule) extractAccountHeaders(q *http.Request) (chosen []string) {
-	for _, name := range matchingHeaderNames(q.Header, r.isAccountHeader) {
-		for _, line := range q.Header[name] {
-			chosen = append(chosen, name, quoteIfInvalidUTF8(line))
-		}
-	}
-	if r.comparesHost(q) {
-		chosen = append(chosen, "Host", quoteIfInvalidUTF8(strings.ToLower(q.Host)))
-	}
-	return chosen
-}
-
-// comparesHost reports whether the digest of q covers its Host. The service must see the caller's
-// one, as it does in a middleware, and behind a gateway that preserves it.
-func (r *Rule) comparesHost(q *http.Request) bool {
-	return (r.Upstream == nil || r.PreserveHost) && isHostNameNotIP(q.Host)
-}
-
-// hostIsCompared ends the detail of a conflict. Programs may match the text before it.
-const hostIsCompared = "; the Host header is compared too, so a retry must use the same name and port"
-
-// isHostNameNotIP reports whether a Host header can choose an account. An IP address
-// cannot: it is that of one of several equal servers, and the next try may go to
-// another.
-func isHostNameNotIP(host string) bool {
-	name, _, err := net.SplitHostPort(host)
-	if err != nil {
-		name = host
-	}
-	_, err = netip.ParseAddr(strings.Trim(name, "[]"))
-	return name != "" && err != nil
-}
-
 // appendLengthPrefixed appends a text with its length, so that different lists of texts never
 // have the same bytes.
 func appendLengthPrefixed(b []byte, part string) []byte {
 	return append(binary.BigEndian.AppendUint64(b, uint64(len(part))), part...)
 }
+
+// marshalCanonical returns f as JSON, with its members in canonical order. Every request needs it, so it uses
+// no reflection. The result is that of the library for the tags of the type.
+func (f *requestDigestFields) marshalCanonical() jsontext.Value {
+	b := append(make([]byte, 0, 192), '{')
+	list := func(name string, values []string) {
+		if len(values) > 0 {
+			b = append(appendQuotedList(append(b, name...), values), ',')
+		}
+	}
+	sum := func(name, value string) {
+		if value != "" {
+			b = append(appendQuoted(append(b, name...), value), ',')
+		}
+	}
+	list(`"account":`, f.Account)
+	list(`"contentEncoding":`, f.Encoding)
+	b = append(appendQuotedList(append(b, `"contentType":`...), f.Type), ',')
+	sum(`"json":`, f.JSON)
+	list(`"method":`, f.Method)
+	sum(`"parts":`, f.Parts)
+	b = append(appendQuoted(append(b, `"query":`...), f.Query), ',')
+	sum(`"raw":`, f.Raw)
+	list(`"route":`, f.Route)
+	b[len(b)-1] = '}'
+	return b
+}
+
+func appendQuotedList(b []byte, list []string) []byte {
+	b = append(b, '[')
+	for i, s := range list {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendQuoted(b, s)
+	}
+	return append(b, ']')
+}
+
+// appendQuoted appends s, which must be valid UTF-8, as a JSON string.
+func appendQuoted(b []byte, s string) []byte {
+	b, _ = jsontext.AppendQuote(b, s)
+	return b
+}
+
+// methodOverrideHeaders are headers that make some upstreams treat a request as one with another
+// method. Digests cover their values in this order.
+var methodOverrideHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}

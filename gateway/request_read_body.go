@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strconv"
 	"time"
 
 	"github.com/onced/onced/idem"
@@ -18,8 +19,14 @@ const (
 	minUploadRate  = 1000             // bytes a second, on average
 )
 
-// readRequestBody reads the whole body. It refuses one with more than limit bytes.
-func readRequestBody(w http.ResponseWriter, r *http.Request, limit int64) (*bufferedRequest, *idem.Error) {
+// maxPreallocated is how many bytes are set aside for a body before it arrives.
+const maxPreallocated = 1 << 20
+
+// codeRequestTimeout is gateway.CodeRequestTimeout.
+const codeRequestTimeout idem.Code = "request_timeout"
+
+// readWholeRequest reads the whole body. It refuses one with more than limit bytes.
+func readWholeRequest(w http.ResponseWriter, r *http.Request, limit int64) (*bufferedRequest, *idem.Error) {
 	in := &bufferedRequest{r: r}
 	if r.Body == nil || r.Body == http.NoBody {
 		return in, nil
@@ -28,9 +35,6 @@ func readRequestBody(w http.ResponseWriter, r *http.Request, limit int64) (*buff
 		return nil, newBodyTooLargeError(limit)
 	}
 
-	if s, ok := w.(actionHeaderStripper); ok {
-		w = s.ResponseWriter // only net/http's own writer closes the connection after a body that is too large
-	}
 	body := &minRateBodyReader{
 		body:  http.MaxBytesReader(w, r.Body, limit),
 		conn:  http.NewResponseController(w),
@@ -38,11 +42,11 @@ func readRequestBody(w http.ResponseWriter, r *http.Request, limit int64) (*buff
 	}
 	buf := bytes.Buffer{}
 	if r.ContentLength > 0 {
-		buf.Grow(int(min(r.ContentLength, DefaultMaxRequestBody)) + bytes.MinRead) // anybody can announce more
+		buf.Grow(int(min(r.ContentLength, maxPreallocated)) + bytes.MinRead) // anybody can announce more
 	}
 	_, err := buf.ReadFrom(body)
 	if errors.Is(err, os.ErrDeadlineExceeded) { // the deadline stays, or net/http would wait for the rest before it responds
-		return nil, &idem.Error{Code: CodeRequestTimeout, Detail: fmt.Sprintf(
+		return nil, &idem.Error{Code: codeRequestTimeout, Detail: fmt.Sprintf(
 			"the body paused for %s, or arrived at less than %d bytes a second; "+
 				"nothing was run: send the request again",
 			maxUploadPause, minUploadRate)}
@@ -83,4 +87,12 @@ func (r *minRateBodyReader) Read(p []byte) (int, error) {
 	n, err := r.body.Read(p)
 	r.size += int64(n)
 	return n, err
+}
+
+// newBodyTooLargeError returns the refusal of a body with more than limit bytes.
+func newBodyTooLargeError(limit int64) *idem.Error {
+	return &idem.Error{
+		Code:   idem.CodeRequestTooLarge,
+		Detail: "the body is larger than the " + strconv.FormatInt(limit, 10) + " bytes that are guarded",
+	}
 }

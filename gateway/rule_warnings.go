@@ -54,12 +54,6 @@ func (c *claim) warnIgnoreNeedsJSON() {
 	}
 }
 
-// canIgnoreJSONFields reports whether ignore can apply to a request.
-func (req *bufferedRequest) canIgnoreJSONFields() bool {
-	body := cmp.Or(req.decoded, req)
-	return body.hasJSONContentType() || len(body.body) == 0
-}
-
 // adviceForWebhookBodyMismatch says what to do about a delivery whose event is recorded with another body.
 func (c *claim) adviceForWebhookBodyMismatch() string {
 	copies := "list those fields in ignore"

@@ -85,15 +85,6 @@ func (g *Guard) warnIfKeyInUnreadField(q *http.Request, rule *Rule, body []byte)
 	return false
 }
 
-// decompressedBody returns the body without its compression, if it can be decompressed.
-func (req *bufferedRequest) decompressedBody(limit int64) []byte {
-	plain, err := decompress(req.body, req.r.Header["Content-Encoding"], limit)
-	if err != nil {
-		return req.body
-	}
-	return plain
-}
-
 // bodyPrefixCapture keeps the beginning of a body while the service reads it.
 type bodyPrefixCapture struct {
 	io.ReadCloser

@@ -18,7 +18,7 @@ import (
 
 const (
 	// maxFormHeldBack is how much of a form is searched before the service hears of it.
-	maxFormHeldBack = DefaultMaxRequestBody
+	maxFormHeldBack = 1 << 20
 	// maxMethodField is how much of each field is looked at.
 	maxMethodField = 256
 )
@@ -172,3 +172,9 @@ func (u *searchedUpload) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// methodOverrideError ends the body of a POST whose _method was found only after it had begun to pass.
+type methodOverrideError struct{ refusal *idem.Error }
+
+// Error implements error.
+func (e methodOverrideError) Error() string { return e.refusal.Detail }

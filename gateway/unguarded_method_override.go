@@ -15,11 +15,6 @@ import (
 // jsonMediaType matches each Content-Type that Laravel takes for JSON.
 var jsonMediaType = regexp.MustCompile(`(?i)[/+]json`)
 
-// methodOverrideError ends the body of a POST whose _method was found only after it had begun to pass.
-type methodOverrideError struct{ refusal *idem.Error }
-
-func (e methodOverrideError) Error() string { return e.refusal.Detail }
-
 // rulesOfOtherMethods returns the rules that would guard a request if it had another method, by that method.
 // own is the rule of the request, or nil.
 func (rs *ruleset) rulesOfOtherMethods(q *http.Request, own *Rule, middleware bool) (rules map[string]*Rule) {

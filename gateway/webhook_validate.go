@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"cmp"
-	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"net/http"
@@ -143,11 +142,7 @@ func (g *Guard) verifyWebhookSignature(in *bufferedRequest, r *Rule) *idem.Error
 	}
 	// Text that was cut within a character must not cost the event: no retry would fix it.
 	if r.Keys[0].Kind == FromBody || r.Keys[0].Kind == FromJoin {
-		if _, refused := in.parseJSONBody(); refused != nil {
-			if doc := jsontext.Value(in.body).Clone(); doc.Format(jsontext.AllowInvalidUTF8(true)) == nil {
-				in.doc, in.refused = doc, nil
-			}
-		}
+		in.AcceptInvalidUTF8()
 	}
 	return nil
 }
