@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"uuid"
+
+	"github.com/onced/onced/gateway/internal/payload"
 )
 
 // A session cookie can have any name, so every cookie tells callers apart, except those below. A name that
@@ -64,7 +66,7 @@ func isCSRFCookie(name string) bool {
 // comparesAllCookies reports whether cookies count as credentials whatever their names. No list knows every
 // cookie that changes, so they do not where the caller is known otherwise, or no other caller has the key.
 func (c *claim) comparesAllCookies() bool {
-	return c.rule.Credentials == nil && c.in.r.Header.Get("Authorization") == "" &&
+	return c.rule.Credentials == nil && c.in.HTTP.Header.Get("Authorization") == "" &&
 		!(c.requestKey.inHeader && isRandomUUID(c.requestKey.sent))
 }
 
@@ -81,9 +83,9 @@ func isRandomUUID(key string) bool {
 // comparedCookies returns the cookies that count as credentials: those whose names say so, and the others.
 func (c *claim) comparedCookies() (byName, others [][2]string) {
 	if !c.comparesAllCookies() {
-		return c.rule.credentialCookies(c.in.r), nil
+		return c.rule.credentialCookies(c.in.HTTP), nil
 	}
-	for _, cookie := range parseCookies(c.in.r) {
+	for _, cookie := range parseCookies(c.in.HTTP) {
 		switch {
 		case cookie == [2]string{}, isChangingCookie(cookie[0]):
 		case credentialNames.matches(cookie[0]):
@@ -104,7 +106,7 @@ func (r *Rule) credentialCookies(q *http.Request) [][2]string {
 
 func appendCookies(credentials []byte, cookies [][2]string) []byte {
 	for _, cookie := range cookies {
-		credentials = appendLengthPrefixed(appendLengthPrefixed(credentials, "cookie "+cookie[0]), cookie[1])
+		credentials = payload.AppendLengthPrefixed(payload.AppendLengthPrefixed(credentials, "cookie "+cookie[0]), cookie[1])
 	}
 	return credentials
 }

@@ -33,7 +33,7 @@ func (c *claim) warnOfOtherCredentials() {
 		names = append(names, cookie[0])
 	}
 	cookies := joinNamesForLog(names)
-	headers := joinNamesForLog(matchingHeaderNames(c.in.r.Header, credentialNames.matches))
+	headers := joinNamesForLog(matchingHeaderNames(c.in.HTTP.Header, credentialNames.matches))
 
 	if isNew, isLast := c.g.comparedCredentials.add(c.rule.Name, cookies+"\n"+headers); isNew {
 		c.g.log.Warn("a key was first used with other credentials, so the request gets no replay"+noMoreWarningsSuffix(isLast),

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/payload"
 )
 
 // signatureHeaders are the headers that count as credentials if nothing else identifies the
@@ -18,14 +20,14 @@ func (r *Rule) appendSignerToCredentials(credentials []byte, h http.Header) []by
 		return credentials
 	}
 	for _, id := range signatureKeyIDs(h) {
-		credentials = appendLengthPrefixed(appendLengthPrefixed(credentials, "signer keyid"), id)
+		credentials = payload.AppendLengthPrefixed(payload.AppendLengthPrefixed(credentials, "signer keyid"), id)
 	}
 	if credentials != nil {
 		return credentials
 	}
 	for _, name := range signatureHeaders {
 		for _, line := range h[name] {
-			credentials = appendLengthPrefixed(appendLengthPrefixed(credentials, name), line)
+			credentials = payload.AppendLengthPrefixed(payload.AppendLengthPrefixed(credentials, name), line)
 		}
 	}
 	return credentials

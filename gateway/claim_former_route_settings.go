@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/subsets"
 )
@@ -17,7 +18,7 @@ import (
 
 func (r *Rule) validateFormerSettings() error {
 	for _, p := range r.FormerIgnore {
-		if err := validateJSONPointer(string(p)); err != nil {
+		if err := payload.ValidateJSONPointer(string(p)); err != nil {
 			return fmt.Errorf("former-ignore: %w", err)
 		}
 	}
@@ -78,23 +79,23 @@ func (c *claim) isFormerOperation(operation, suffix string) bool {
 		return true
 	}
 	plain, suffixed := strings.CutSuffix(operation, suffix)
-	return c.rule.Operation != "" && suffixed && operationMatchesRequest(plain, c.in.r)
+	return c.rule.Operation != "" && suffixed && operationMatchesRequest(plain, c.in.HTTP)
 }
 
 // findFormerSettingsDigestInput returns the form of the request that has the record's digest under the route's present
 // or former settings, or nil.
 func (c *claim) findFormerSettingsDigestInput(rec *idem.Record) jsontext.Value {
-	readings := []*bufferedRequest{c.in}
+	readings := []*payload.Request{c.in}
 	if c.rule.isUnverifiedWebhook() { // before it had the preset, the route compared the query too
-		readings = []*bufferedRequest{c.in.withoutQuery(), c.in}
+		readings = []*payload.Request{c.in.WithoutQuery(), c.in}
 	}
 	accounts, routes := c.possibleAccountFields(rec), c.possibleRouteFields(rec)
-	for _, ignore := range c.rule.currentAndFormerIgnoreLists(len(c.in.body)) {
+	for _, ignore := range c.rule.currentAndFormerIgnoreLists(len(c.in.Body)) {
 		for _, in := range readings {
-			fields := in.digestFields(ignore)
+			fields := in.DigestFields(ignore)
 			for _, fields.Account = range accounts {
 				for _, fields.Route = range routes {
-					request := fields.marshalCanonical()
+					request := fields.MarshalCanonical()
 					if sum, refused := idem.Digest(request); refused == nil && sum == rec.RequestHash {
 						return request
 					}
@@ -105,19 +106,19 @@ func (c *claim) findFormerSettingsDigestInput(rec *idem.Record) jsontext.Value {
 	return nil
 }
 
-// possibleAccountFields returns what requestDigestFields.Account may be in a record of this request.
+// possibleAccountFields returns what payload.DigestFields.Account may be in a record of this request.
 func (c *claim) possibleAccountFields(rec *idem.Record) [][]string {
-	own := c.rule.extractAccountHeaders(c.in.r)
+	own := c.rule.extractAccountHeaders(c.in.HTTP)
 	if isFromOlderRelease(rec) && c.digestHasHostAtGateway() {
 		return [][]string{own, own[:len(own)-2]} // Host and its value come last
 	}
 	return [][]string{own}
 }
 
-// possibleRouteFields returns what requestDigestFields.Route may be in a record of this request. It is empty
+// possibleRouteFields returns what payload.DigestFields.Route may be in a record of this request. It is empty
 // if the route had no operation then.
 func (c *claim) possibleRouteFields(rec *idem.Record) [][]string {
-	own := c.rule.methodAndWildcardValues(c.in.r)
+	own := c.rule.methodAndWildcardValues(c.in.HTTP)
 	if c.rule.isNamedOperation(rec.Operation) && !isFromOlderRelease(rec) {
 		return [][]string{own}
 	}

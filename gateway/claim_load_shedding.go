@@ -90,7 +90,7 @@ func (c *claim) acquireWaitingSlot() *idem.Error {
 	if !c.mayBeShed {
 		return nil
 	}
-	if c.countsAsWaiting = c.g.waiting.tryAcquire(c.ns.Namespace(), len(c.in.body)); c.countsAsWaiting {
+	if c.countsAsWaiting = c.g.waiting.tryAcquire(c.ns.Namespace(), len(c.in.Body)); c.countsAsWaiting {
 		return nil
 	}
 	c.shed = true
@@ -104,7 +104,7 @@ func (c *claim) acquireWaitingSlot() *idem.Error {
 func (c *claim) releaseWaitingSlot() {
 	if c.countsAsWaiting {
 		c.countsAsWaiting = false
-		c.g.waiting.release(c.ns.Namespace(), len(c.in.body))
+		c.g.waiting.release(c.ns.Namespace(), len(c.in.Body))
 	}
 }
 

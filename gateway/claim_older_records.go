@@ -35,7 +35,7 @@ func (c *claim) readRefusingRecord(ctx context.Context, on *client.Client, refus
 
 // findOlderHashes returns the other credential hashes that the refusing record may have for this caller.
 func (c *claim) findOlderHashes(ctx context.Context, on *client.Client, refusal error) (hashes []string, err error) {
-	q, namespace := c.in.r, c.ns.Namespace()
+	q, namespace := c.in.HTTP, c.ns.Namespace()
 	unsigned := c.rule.extractCredentials(q, c.rule.credentialCookies(q)) // 0.1.0 left the signer out
 	signed := c.rule.appendSignerToCredentials(slices.Clip(unsigned), q.Header)
 	// A caller that this guard identifies itself never gets the outcome of a request without credentials.
@@ -115,5 +115,5 @@ func (c *claim) adoptOlderFormOfUnboundKey(ctx context.Context, on *client.Clien
 
 // digestHasHostAtGateway reports whether the digest has a Host that older releases left out by default.
 func (c *claim) digestHasHostAtGateway() bool {
-	return c.rule.Upstream != nil && c.rule.comparesHost(c.in.r)
+	return c.rule.Upstream != nil && c.rule.comparesHost(c.in.HTTP)
 }

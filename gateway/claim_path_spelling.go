@@ -79,7 +79,7 @@ func (c *claim) adoptRecordedPathSpelling(ctx context.Context, on *client.Client
 		if err != nil || rec.Operation == c.call.Operation {
 			continue
 		}
-		for _, q := range []*http.Request{c.in.r, withToggledTrailingSlash(c.in.r)} {
+		for _, q := range []*http.Request{c.in.HTTP, withToggledTrailingSlash(c.in.HTTP)} {
 			if plain, ok := strings.CutSuffix(rec.Operation, c.queryDigest); ok && operationMatchesRequest(plain, q) {
 				c.call.Operation, c.respelledRequest = rec.Operation, q
 				return nil
@@ -92,7 +92,7 @@ func (c *claim) adoptRecordedPathSpelling(ctx context.Context, on *client.Client
 // requestWithRecordedPathSpelling returns the request in the spelling of its record. A released key is bound to
 // its operation, and a router may have another handler for the other spelling.
 func (c *claim) requestWithRecordedPathSpelling() *http.Request {
-	return cmp.Or(c.respelledRequest, c.in.r)
+	return cmp.Or(c.respelledRequest, c.in.HTTP)
 }
 
 // isTrailingSlashRedirect reports whether a response only sends q on to the same path with or

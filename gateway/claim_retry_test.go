@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/oncedtest"
 )
@@ -24,7 +25,7 @@ func newPaymentClaim(t *testing.T, onced *client.Client, header, value string) *
 	r := httptest.NewRequest(http.MethodPost, "/pay", nil)
 	r.Header.Set("Idempotency-Key", "order-0001")
 	r.Header.Set(header, value)
-	c, refused := g.newClaim(&bufferedRequest{r: r}, &g.rules.Load().rules[0], "")
+	c, refused := g.newClaim(&payload.Request{HTTP: r}, &g.rules.Load().rules[0], "")
 	if refused == nil {
 		refused = c.setKeyAndCaller()
 	}

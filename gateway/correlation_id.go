@@ -66,8 +66,8 @@ func (c *claim) keepCallerOutOfCorrelationID(names []callerScopedKey) {
 	c.keepsCorrelationHeader = c.rule.isKeyOrCallerHeader(correlationHeader) ||
 		slices.ContainsFunc(names, func(n callerScopedKey) bool { return n.callerRule.usesHeader(correlationHeader) })
 	if isCaller(c.call.CorrelationID) {
-		c.call.CorrelationID = correlationIDFromHeaders(c.in.r, func(header string) bool {
-			return c.rule.isKeyOrCallerHeader(header) || isCaller(c.in.r.Header.Get(header))
+		c.call.CorrelationID = correlationIDFromHeaders(c.in.HTTP, func(header string) bool {
+			return c.rule.isKeyOrCallerHeader(header) || isCaller(c.in.HTTP.Header.Get(header))
 		})
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
@@ -84,7 +85,7 @@ func (r *Rule) rejectAmbiguousHeaders(q *http.Request) *idem.Error {
 
 	for _, t := range parseConnectionHeader(q.Header) {
 		if protectedHeaders[t] || r.isCredentialHeaderOrCookie("header", t) || r.isAccountHeader(t) ||
-			slices.Contains(methodOverrideHeaders, t) ||
+			slices.Contains(payload.MethodOverrideHeaders, t) ||
 			slices.Contains(keys, t) || t == "Idempotency-Key" || strings.HasPrefix(t, "Onced-") {
 			return invalid("the Connection header names " + t + ", which must reach the upstream")
 		}
@@ -111,7 +112,7 @@ func (r *Rule) rejectAmbiguousHeaders(q *http.Request) *idem.Error {
 
 // findMethodOverrideHeader returns the name of a header that asks for a guarded method, or "".
 func (r *Rule) findMethodOverrideHeader(q *http.Request) string {
-	for _, name := range methodOverrideHeaders {
+	for _, name := range payload.MethodOverrideHeaders {
 		for _, method := range q.Header[name] {
 			if r.guardsMethod(strings.TrimSpace(method)) {
 				return name

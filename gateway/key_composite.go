@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
@@ -79,7 +80,7 @@ var partEscaper = strings.NewReplacer("%", "%25", ":", "%3A")
 
 // readCompositeParts returns the escaped values of the parts. If only some parts are there, present is
 // false and err is set.
-func (k KeySource) readCompositeParts(r *Rule, in *bufferedRequest) (values []string, present bool, err *idem.Error) {
+func (k KeySource) readCompositeParts(r *Rule, in *payload.Request) (values []string, present bool, err *idem.Error) {
 	var missing []KeySource
 	for _, part := range k.splitComposite() {
 		if part.isFixedText() {
@@ -122,7 +123,7 @@ func joinKeyParts(values []string) string {
 
 // readKeyFromQuery reads the key from a parameter of the query.
 func (k KeySource) readKeyFromQuery(query string) (key string, present bool, err *idem.Error) {
-	for _, p := range parseQueryParams(query) {
+	for _, p := range payload.ParseQueryParams(query) {
 		if p[0] != k.Name {
 			continue
 		}

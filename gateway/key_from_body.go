@@ -3,15 +3,16 @@ package gateway
 import (
 	"slices"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
 // extractKey returns the key of a request. Compressed bodies, forms and arrays are searched
 // only if the request has no key otherwise. That order must not change: a request that gets
 // another key or mode from its body would run again.
-func (r *Rule) extractKey(in *bufferedRequest) (extractedKey, *idem.Error) {
+func (r *Rule) extractKey(in *payload.Request) (extractedKey, *idem.Error) {
 	id, e := r.extractKeyFromSources(in)
-	if !id.absent && !id.incomplete || len(in.body) == 0 {
+	if !id.absent && !id.incomplete || len(in.Body) == 0 {
 		return id, e
 	}
 	pointers := r.keyJSONPointers()
@@ -19,16 +20,16 @@ func (r *Rule) extractKey(in *bufferedRequest) (extractedKey, *idem.Error) {
 		return id, e
 	}
 
-	opened, refused := in.decompressAndParseBody(r.MaxRequestBody)
+	opened, refused := in.DecompressAndParseBody(r.MaxRequestBody)
 	if refused != nil {
 		return extractedKey{}, refused
 	}
 	if id, e = r.extractKeyFromSources(opened); !id.absent {
-		in.decoded = opened
+		in.Decoded = opened
 		return id, e
 	}
 
-	if i := slices.IndexFunc(pointers, opened.hasPointerThroughArrays); i >= 0 {
+	if i := slices.IndexFunc(pointers, opened.HasPointerThroughArrays); i >= 0 {
 		return extractedKey{}, &idem.Error{
 			Code: idem.CodeKeyInvalid,
 			Detail: "the key at " + pointers[i] + " is inside an array, where it cannot be guarded: " +

@@ -3,6 +3,8 @@ package gateway
 import (
 	"net/http/httptest"
 	"testing"
+
+	"github.com/onced/onced/gateway/internal/payload"
 )
 
 func FuzzBodyKey(f *testing.F) {
@@ -14,7 +16,7 @@ func FuzzBodyKey(f *testing.F) {
 		q := httptest.NewRequest("POST", "/", nil)
 		q.Header.Set("Content-Type", []string{"text/plain", "application/x-www-form-urlencoded", "multipart/form-data; boundary=b"}[kind%3])
 		q.Header.Set("Content-Encoding", []string{"", "", "", "gzip", "deflate"}[kind%5])
-		id, e := rule.extractKey(&bufferedRequest{r: q, body: body})
+		id, e := rule.extractKey(&payload.Request{HTTP: q, Body: body})
 		if named := id.key != "" || id.fingerprint != nil; e == nil && !named || id.absent && id.key != "" {
 			t.Errorf("extractKey = %+v, %v; want a key, a fingerprint or an error, and no key that is marked absent",
 				id, e)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
@@ -58,7 +59,7 @@ func (k KeySource) validate() error {
 		}
 		return nil
 	case FromBody:
-		return validateJSONPointer(k.Name)
+		return payload.ValidateJSONPointer(k.Name)
 	case FromQuery:
 		if k.Name == "" || strings.ContainsAny(k.Name, "?&=+ ") {
 			return fmt.Errorf("%q is not the name of a query parameter, such as id", k.Name)
@@ -101,7 +102,7 @@ type extractedKey struct {
 // refused, and so are different keys in two sources: nothing falls back silently
 // (fsm/DESIGN.md, "Why these rules"). The fingerprint is used only if no other source has
 // a key.
-func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.Error) {
+func (r *Rule) extractKeyFromSources(in *payload.Request) (extractedKey, *idem.Error) {
 	var id extractedKey
 	var from KeySource
 	for _, source := range r.Keys {
@@ -125,7 +126,7 @@ func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.E
 
 		if present && source.Kind == FromHeader {
 			id.inHeader = true
-			id.recoded = !utf8.ValidString(in.r.Header[source.Name][0])
+			id.recoded = !utf8.ValidString(in.HTTP.Header[source.Name][0])
 			if other := idem.OtherReading(key); other != key && !id.recoded {
 				id.otherSpellings = []string{other}
 			}
@@ -179,24 +180,24 @@ func formatKeySources(sources []KeySource) string {
 }
 
 // readKey reads the key from one source of r.
-func (k KeySource) readKey(r *Rule, in *bufferedRequest) (key string, present bool, err *idem.Error) {
+func (k KeySource) readKey(r *Rule, in *payload.Request) (key string, present bool, err *idem.Error) {
 	switch k.Kind {
 	case FromJoin:
 		parts, present, err := k.readCompositeParts(r, in)
 		return joinKeyParts(parts), present, err
 	case FromPath:
-		return r.readKeyFromPath(in.r, k.Name)
+		return r.readKeyFromPath(in.HTTP, k.Name)
 	case FromQuery:
-		return k.readKeyFromQuery(in.r.URL.RawQuery)
+		return k.readKeyFromQuery(in.HTTP.URL.RawQuery)
 	case FromHeader:
-		lines := in.r.Header[k.Name]
+		lines := in.HTTP.Header[k.Name]
 		if len(lines) == 1 && !utf8.ValidString(lines[0]) {
 			lines = []string{idem.Latin1(lines[0])}
 		}
 		return idem.SentHeaderKey(lines)
 	}
 
-	v, ok, err := in.valueAtPointer(k.Name)
+	v, ok, err := in.ValueAtPointer(k.Name)
 	if !ok {
 		return "", false, err
 	}
@@ -223,12 +224,12 @@ func (k KeySource) readKey(r *Rule, in *bufferedRequest) (key string, present bo
 }
 
 // readLiveOrTestMode returns live or test. A request that has neither is live.
-func (r *Rule) readLiveOrTestMode(in *bufferedRequest) (string, *idem.Error) {
+func (r *Rule) readLiveOrTestMode(in *payload.Request) (string, *idem.Error) {
 	pointer := r.KeyMode
 	if pointer == "" {
 		pointer = "/mode"
 	}
-	v, ok, err := in.valueAtPointer(pointer)
+	v, ok, err := in.ValueAtPointer(pointer)
 	if err != nil {
 		return "", err
 	}
@@ -242,11 +243,11 @@ func (r *Rule) readLiveOrTestMode(in *bufferedRequest) (string, *idem.Error) {
 }
 
 // readTradeFingerprint reads the fingerprint of a trade from the body.
-func (r *Rule) readTradeFingerprint(in *bufferedRequest) (*idem.Fingerprint, *idem.Error) {
+func (r *Rule) readTradeFingerprint(in *payload.Request) (*idem.Fingerprint, *idem.Error) {
 	f := &idem.Fingerprint{Kind: "trade"}
 	found := false
 	for pointer, dst := range map[string]*string{"/exchange": &f.Exchange, "/symbol": &f.Symbol, "/action": &f.Action} {
-		v, ok, err := in.valueAtPointer(pointer)
+		v, ok, err := in.ValueAtPointer(pointer)
 		if err != nil {
 			return nil, err
 		}
@@ -261,7 +262,7 @@ func (r *Rule) readTradeFingerprint(in *bufferedRequest) (*idem.Fingerprint, *id
 		*dst = string(text)
 	}
 
-	quantity, ok, err := in.valueAtPointer("/quantity")
+	quantity, ok, err := in.ValueAtPointer("/quantity")
 	if err != nil {
 		return nil, err
 	}

@@ -28,12 +28,12 @@ func (c *claim) isCallerIDSecret(n callerScopedKey) bool {
 	isIdentity := func(line string) bool { // also after a scheme, such as Bearer
 		return line == n.identity || line[strings.LastIndexByte(line, ' ')+1:] == n.identity
 	}
-	for name, lines := range c.in.r.Header {
+	for name, lines := range c.in.HTTP.Header {
 		if slices.ContainsFunc(lines, isIdentity) && c.rule.looksLikeCredential(name) && !c.rule.readsKeyFromHeader(name) {
 			return true
 		}
 	}
-	return slices.ContainsFunc(parseCookies(c.in.r), func(cookie [2]string) bool {
+	return slices.ContainsFunc(parseCookies(c.in.HTTP), func(cookie [2]string) bool {
 		return cookie[1] == n.identity && c.rule.looksLikeCredential(cookie[0])
 	})
 }

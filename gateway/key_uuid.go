@@ -3,6 +3,8 @@ package gateway
 import (
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/payload"
 )
 
 // A UUID is the same in lower and in upper case (RFC 9562), and clients write both. A key is stored as it
@@ -26,7 +28,7 @@ func isUUID(text string) bool {
 }
 
 // otherUUIDSpellings returns the other spellings of the key that k has read, if that key or a part of a join is a UUID.
-func (k KeySource) otherUUIDSpellings(r *Rule, in *bufferedRequest, key string) []string {
+func (k KeySource) otherUUIDSpellings(r *Rule, in *payload.Request, key string) []string {
 	switch {
 	case k.Kind != FromJoin:
 		return respellUUIDParts([]string{key}, key)

@@ -48,5 +48,5 @@ func (run *guardedRequestRun) logger() *slog.Logger {
 	if run.span != nil {
 		return run.g.loggerWithTraceID(run.span)
 	}
-	return run.g.loggerForRequest(run.in.r)
+	return run.g.loggerForRequest(run.in.HTTP)
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/idem"
 )
@@ -169,10 +170,10 @@ var observedLines = map[string]string{
 // have got.
 func (o *observedRequest) simulateClaim() (key string, refused *idem.Error) {
 	if o.body.size > o.rule.MaxRequestBody {
-		return "", newBodyTooLargeError(o.rule.MaxRequestBody)
+		return "", payload.NewTooLargeError(o.rule.MaxRequestBody)
 	}
 
-	in := &bufferedRequest{r: o.r, body: o.body.seen.Bytes()}
+	in := &payload.Request{HTTP: o.r, Body: o.body.seen.Bytes()}
 	if o.rule.isWebhookSSLCheck(in) {
 		o.ev.Would = "passed"
 		return "", nil
@@ -185,7 +186,7 @@ func (o *observedRequest) simulateClaim() (key string, refused *idem.Error) {
 	case claim == nil:
 		o.ev.Would, o.ev.Code = "passed", string(idem.CodeKeyMissing)
 		if !o.g.warnIfKeyInUnreadHeader(o.r, o.rule) {
-			o.g.warnIfKeyInUnreadField(o.r, o.rule, in.decompressedBody(o.rule.MaxRequestBody))
+			o.g.warnIfKeyInUnreadField(o.r, o.rule, in.DecompressedBody(o.rule.MaxRequestBody))
 		}
 		return "", nil
 	}

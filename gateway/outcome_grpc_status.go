@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/payload"
 )
 
 // gRPC, gRPC-Web and Connect's streams respond with HTTP 200, and put their real status
@@ -109,7 +111,7 @@ const (
 // readStatusFromFrames returns the status in the last frame of a body, or "", and whether a message
 // may have come before it.
 func (p rpcProtocol) readStatusFromFrames(response *capturedResponse) (status string, messages bool) {
-	body, err := decompress(response.body.bytes(), response.sent["Content-Encoding"], maxInspectedBody)
+	body, err := payload.Decompress(response.body.bytes(), response.sent["Content-Encoding"], maxInspectedBody)
 	if err != nil || !response.hasWholeBody() {
 		return "", true
 	}
@@ -130,7 +132,7 @@ func (p rpcProtocol) readStatusFromFrames(response *capturedResponse) (status st
 
 		if flags&frameCompressed != 0 {
 			coding := cmp.Or(response.sent.Get("Grpc-Encoding"), response.sent.Get("Connect-Content-Encoding"))
-			if frame, err = decompress(frame, []string{coding}, maxInspectedBody); err != nil {
+			if frame, err = payload.Decompress(frame, []string{coding}, maxInspectedBody); err != nil {
 				break
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/textfile"
 )
@@ -36,7 +37,7 @@ func (r *Rule) matchSoftFail(body jsontext.Value) (certain, inDoubt bool) {
 			continue
 		}
 		for _, m := range r.SoftFail {
-			values := everyValueAtPath(doc, splitJSONPointer(string(m.Pointer)))
+			values := everyValueAtPath(doc, payload.SplitJSONPointer(string(m.Pointer)))
 			differs := func(v jsontext.Value) bool { return !m.equalsValue(v) }
 			if m.matchesJSON(body) && !slices.ContainsFunc(values, differs) { // the flaw comes later, in another member
 				return true, false
@@ -75,7 +76,7 @@ func everyValueAtPath(doc jsontext.Value, path []string) (values []jsontext.Valu
 
 // matchesJSON reports whether the JSON document body satisfies the condition.
 func (m *Match) matchesJSON(body jsontext.Value) bool {
-	v, ok := lookupJSONPointer(body, m.Pointer)
+	v, ok := payload.LookupJSONPointer(body, m.Pointer)
 	return ok && m.equalsValue(v)
 }
 

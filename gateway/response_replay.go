@@ -22,7 +22,7 @@ func (c *claim) responseForReplay(rec *idem.Record) (*replayableResponse, error)
 	}
 	for i, h := range resp.headers {
 		if strings.EqualFold(h[0], "Location") {
-			resp.headers[i][1] = c.g.rules.Load().upstreamURLToGatewayPath(h[1], c.in.r, c.rule)
+			resp.headers[i][1] = c.g.rules.Load().upstreamURLToGatewayPath(h[1], c.in.HTTP, c.rule)
 		}
 	}
 	return resp, nil

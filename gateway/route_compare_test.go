@@ -13,6 +13,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway/internal/pathmatch"
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -227,7 +228,7 @@ func routeRequest(set *ruleset, q *http.Request, body string) (*Rule, string) {
 		return r, "passes"
 	}
 
-	id, e := r.extractKey(&bufferedRequest{r: q, body: []byte(body)})
+	id, e := r.extractKey(&payload.Request{HTTP: q, Body: []byte(body)})
 	switch {
 	case id.absent && r.KeyOptional:
 		return r, "passes"

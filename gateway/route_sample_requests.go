@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/gateway/internal/pathmatch"
+	"github.com/onced/onced/gateway/internal/payload"
 )
 
 // This file makes requests that stand for all others, so that the router itself can say what a list of
@@ -47,7 +48,7 @@ func sampleRequests(path string, rules []Rule) iter.Seq[*http.Request] {
 	methods, queries := methodsNamedBy(rules), sampleQueries(rules)
 	headers := []http.Header{nil}
 	for _, method := range methods {
-		headers = append(headers, http.Header{methodOverrideHeaders[0]: {method}})
+		headers = append(headers, http.Header{payload.MethodOverrideHeaders[0]: {method}})
 	}
 	methods = append(methods, http.MethodTrace) // no rule can name it, but a webhook guards whatever has a body
 
@@ -88,9 +89,9 @@ func sampleQueries(rules []Rule) []string {
 		if slices.Contains(queries, param) {
 			continue
 		}
-		name := parseQueryParams(param)[0][0]
+		name := payload.ParseQueryParams(param)[0][0]
 		for _, query := range queries {
-			others := parseQueryParams(query)
+			others := payload.ParseQueryParams(query)
 			if len(others) < maxSampledParams && !slices.ContainsFunc(others, func(p [2]string) bool { return p[0] == name }) {
 				queries = append(queries, strings.TrimPrefix(query+"&"+param, "&"))
 			}
@@ -101,8 +102,8 @@ func sampleQueries(rules []Rule) []string {
 
 func describeSampleRequest(q *http.Request) string {
 	text := q.Method + " " + q.URL.RequestURI()
-	if method := q.Header.Get(methodOverrideHeaders[0]); method != "" {
-		text += " with " + methodOverrideHeaders[0] + ": " + method
+	if method := q.Header.Get(payload.MethodOverrideHeaders[0]); method != "" {
+		text += " with " + payload.MethodOverrideHeaders[0] + ": " + method
 	}
 	return text
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/gateway/internal/pathmatch"
+	"github.com/onced/onced/gateway/internal/payload"
 )
 
 // An operation takes the place of the method and the path in a record. So the digest has what else
@@ -24,9 +25,9 @@ func (r *Rule) wildcardValues(q *http.Request) []string {
 	}
 	segments, ok := r.matchingSegments(q)
 	if !ok {
-		return []string{quoteIfInvalidUTF8(strings.TrimSuffix(q.URL.Path, "/"))}
+		return []string{payload.QuoteIfInvalidUTF8(strings.TrimSuffix(q.URL.Path, "/"))}
 	}
-	return quoteEachIfInvalidUTF8(r.wildcards.Values(segments))
+	return payload.QuoteEachIfInvalidUTF8(r.wildcards.Values(segments))
 }
 
 // matchingSegments returns the decoded segments of the path of q that the route matches. That may be

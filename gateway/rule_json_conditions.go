@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
@@ -22,7 +23,7 @@ func (m *Match) UnmarshalText(b []byte) error {
 	if !ok {
 		return fmt.Errorf("%q is not POINTER=VALUE, as in /success=false", b)
 	}
-	if err := validateJSONPointer(strings.TrimPrefix(pointer, literalMark)); err != nil {
+	if err := payload.ValidateJSONPointer(strings.TrimPrefix(pointer, literalMark)); err != nil {
 		return err
 	}
 	form, refused := idem.Canonical(jsontext.Value(value))
@@ -44,7 +45,7 @@ type Pattern string
 
 // UnmarshalText parses a pattern such as "/sentAt" or "/trace/*".
 func (p *Pattern) UnmarshalText(b []byte) error {
-	if err := validateJSONPointer(strings.TrimPrefix(string(b), literalMark)); err != nil {
+	if err := payload.ValidateJSONPointer(strings.TrimPrefix(string(b), literalMark)); err != nil {
 		return err
 	}
 	*p = Pattern(b)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
@@ -56,11 +57,11 @@ func (r *Rule) isAccountHeader(header string) bool {
 func (r *Rule) extractAccountHeaders(q *http.Request) (chosen []string) {
 	for _, name := range matchingHeaderNames(q.Header, r.isAccountHeader) {
 		for _, line := range q.Header[name] {
-			chosen = append(chosen, name, quoteIfInvalidUTF8(line))
+			chosen = append(chosen, name, payload.QuoteIfInvalidUTF8(line))
 		}
 	}
 	if r.comparesHost(q) {
-		chosen = append(chosen, "Host", quoteIfInvalidUTF8(strings.ToLower(q.Host)))
+		chosen = append(chosen, "Host", payload.QuoteIfInvalidUTF8(strings.ToLower(q.Host)))
 	}
 	return chosen
 }

@@ -48,7 +48,7 @@ const ignoreNeedsJSON = "ignore applies only to a body with a Content-Type of JS
 
 // warnIgnoreNeedsJSON warns if a request conflicts although its rule ignores fields, and they do not apply to it.
 func (c *claim) warnIgnoreNeedsJSON() {
-	if len(c.rule.Ignore) > 0 && !c.comparesOnlyID && !c.in.canIgnoreJSONFields() {
+	if len(c.rule.Ignore) > 0 && !c.comparesOnlyID && !c.in.CanIgnoreJSONFields() {
 		c.g.warnOnce(c.rule, "a request is refused as a conflict: "+ignoreNeedsJSON,
 			"next", "send the body as application/json, or remove ignore and list its fields in former-ignore")
 	}
@@ -57,7 +57,7 @@ func (c *claim) warnIgnoreNeedsJSON() {
 // adviceForWebhookBodyMismatch says what to do about a delivery whose event is recorded with another body.
 func (c *claim) adviceForWebhookBodyMismatch() string {
 	copies := "list those fields in ignore"
-	if !c.in.canIgnoreJSONFields() {
+	if !c.in.CanIgnoreJSONFields() {
 		copies = "let the sender post JSON: " + ignoreNeedsJSON
 	}
 	return "one of the two may be forged. If copies of an event differ, " + copies +

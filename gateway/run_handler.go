@@ -118,9 +118,9 @@ func (run *guardedRequestRun) buildHandlerRequest(ctx context.Context) *http.Req
 
 	r := run.requestWithRecordedPathSpelling().WithContext(ctx)
 	if run.recorder.middleware {
-		r.Header = run.in.r.Header.Clone()
+		r.Header = run.in.HTTP.Header.Clone()
 	} else {
-		r.Header = maps.Clone(run.in.r.Header) // the proxy copies the values itself
+		r.Header = maps.Clone(run.in.HTTP.Header) // the proxy copies the values itself
 	}
 
 	// The body has been read completely, so these headers no longer apply.
@@ -138,9 +138,9 @@ func (run *guardedRequestRun) buildHandlerRequest(ctx context.Context) *http.Req
 	injectTraceHeaders(ctx, r.Header)
 
 	r.Trailer, r.TransferEncoding = nil, nil
-	r.Body = io.NopCloser(bytes.NewReader(run.in.body))
-	r.ContentLength = int64(len(run.in.body))
-	if len(run.in.body) == 0 {
+	r.Body = io.NopCloser(bytes.NewReader(run.in.Body))
+	r.ContentLength = int64(len(run.in.Body))
+	if len(run.in.Body) == 0 {
 		r.Body = http.NoBody
 	}
 

@@ -30,8 +30,8 @@ func guardHeaderKeyDigest(namespace, key string) string {
 // outerGuardHeaderValue returns the mark of a guard before this one that holds one of the keys, or
 // "". A middleware passes its mark in the context, where its handler does not see it.
 func (c *claim) outerGuardHeaderValue(keys ...string) string {
-	mark := c.in.r.Header.Get(guardHeader)
-	if outer := handlerCallFromContext(c.in.r.Context()); outer != nil {
+	mark := c.in.HTTP.Header.Get(guardHeader)
+	if outer := handlerCallFromContext(c.in.HTTP.Context()); outer != nil {
 		mark = outer.mark
 	}
 	isKeyOfMark := func(key string) bool { return mark[32:] == guardHeaderKeyDigest(c.ns.Namespace(), key) }

@@ -46,7 +46,7 @@ func TestUpload_TimesOutOnlyIfStalledOrTooSlow(t *testing.T) {
 
 			began := time.Now()
 			in, e := readRequestBody(writerForwardingReadDeadline{conn: server}, httptest.NewRequest("POST", "/", server), 1<<20)
-			if took := time.Since(began); c.cutAfter == 0 && (e != nil || len(in.body) != c.parts*c.size) ||
+			if took := time.Since(began); c.cutAfter == 0 && (e != nil || len(in.Body) != c.parts*c.size) ||
 				c.cutAfter > 0 && (e == nil || e.Code != CodeRequestTimeout || !isRetryable(e) || (took-c.cutAfter).Abs() > time.Second) {
 				t.Errorf("upload %+v: error %v after %s, want a retryable timeout at cutAfter, or the whole body if that is 0",
 					c, e, took)

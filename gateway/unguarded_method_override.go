@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
@@ -40,7 +41,7 @@ func (rs *ruleset) rulesOfOtherMethods(q *http.Request, own *Rule, middleware bo
 // of several counts.
 func methodsInOverrideHeaders(h http.Header) (methods []string) {
 	for name, lines := range h {
-		if slices.ContainsFunc(methodOverrideHeaders, func(header string) bool { return isSameHeaderName(name, header) }) {
+		if slices.ContainsFunc(payload.MethodOverrideHeaders, func(header string) bool { return isSameHeaderName(name, header) }) {
 			methods = append(methods, strings.Split(strings.Join(lines, ","), ",")...)
 		}
 	}
@@ -86,11 +87,11 @@ func (g *Guard) refuseMethodOverride(q *http.Request, set *ruleset, own *Rule, m
 	if !isPost {
 		return q, nil
 	}
-	if e := checkURLEncodedMethodFields(strings.NewReader(q.URL.RawQuery), check); e != nil {
+	if e := payload.CheckURLEncodedMethodFields(strings.NewReader(q.URL.RawQuery), check); e != nil {
 		return q, e
 	}
 
-	q, e := checkMethodFieldsInBody(q, check)
+	q, e := payload.CheckMethodFieldsInBody(q, check)
 	if e == nil && jsonMediaType.MatchString(q.Header.Get("Content-Type")) {
 		for _, r := range rules {
 			g.warnOnce(r, "a POST with JSON passes unguarded on a path where other methods are guarded. "+

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/gateway/internal/pathmatch"
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
@@ -125,7 +126,7 @@ func (r *Rule) canPassWithoutKey(q *http.Request) bool {
 		if k.Kind != FromHeader && k.Kind != FromQuery {
 			return false
 		}
-		if _, present, refused := k.readKey(r, &bufferedRequest{r: q}); present || refused != nil {
+		if _, present, refused := k.readKey(r, &payload.Request{HTTP: q}); present || refused != nil {
 			return false
 		}
 	}
@@ -146,7 +147,7 @@ func withBufferedBody(q *http.Request, body []byte) *http.Request {
 // passWithoutKey passes a request without a key to next, unguarded. in is nil if the body
 // has not been read.
 func (g *Guard) passWithoutKey(
-	w http.ResponseWriter, q *http.Request, r *Rule, next http.Handler, in *bufferedRequest, ev *Event,
+	w http.ResponseWriter, q *http.Request, r *Rule, next http.Handler, in *payload.Request, ev *Event,
 ) {
 	ev.Outcome, ev.Code, ev.Unguarded = "passed", string(idem.CodeKeyMissing), g.warnIfKeyInUnreadHeader(q, r)
 	q = withCorrelationHeader(q, r, w.Header().Get(correlationHeader))
@@ -157,7 +158,7 @@ func (g *Guard) passWithoutKey(
 	}
 
 	if in != nil {
-		ev.Unguarded = ev.Unguarded || g.warnIfKeyInUnreadField(q, r, in.decompressedBody(r.MaxRequestBody))
+		ev.Unguarded = ev.Unguarded || g.warnIfKeyInUnreadField(q, r, in.DecompressedBody(r.MaxRequestBody))
 		next.ServeHTTP(w, q)
 		return
 	}

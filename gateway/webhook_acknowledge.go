@@ -62,7 +62,7 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 		return nil, refusal
 	}
 
-	ctx, cancel := context.WithTimeout(run.in.r.Context(), run.g.timeouts.Load().claim)
+	ctx, cancel := context.WithTimeout(run.in.HTTP.Context(), run.g.timeouts.Load().claim)
 	defer cancel()
 	for _, key := range run.currentAndFormerKeys() {
 		rec, err := run.ns.Get(ctx, client.GetRequest{Key: key})
@@ -109,7 +109,7 @@ func (run *guardedRequestRun) acknowledgeWebhook(
 		return
 	}
 	ev.Outcome, ev.Status = "replayed", resp.status
-	resp.writeReplay(w, run.in.r)
+	resp.writeReplay(w, run.in.HTTP)
 }
 
 // webhookAckResponse returns the 2xx for a record, or why there is none.

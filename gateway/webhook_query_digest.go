@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 )
 
@@ -30,7 +31,7 @@ type webhookEndpoint struct {
 func (c *claim) ownWebhookEndpoint() webhookEndpoint {
 	endpoint := webhookEndpoint{app: c.readWebhookApp()}
 	if c.rule.Operation != "" {
-		endpoint.wildcards = c.rule.wildcardValues(c.in.r)
+		endpoint.wildcards = c.rule.wildcardValues(c.in.HTTP)
 	}
 	return endpoint
 }
@@ -39,9 +40,9 @@ func (c *claim) ownWebhookEndpoint() webhookEndpoint {
 func (c *claim) readWebhookApp() string {
 	sender := c.rule.webhookVerifier.Sender
 	if sender.AppPointer == "" {
-		return c.in.r.Header.Get(sender.AppHeader)
+		return c.in.HTTP.Header.Get(sender.AppHeader)
 	}
-	value, _, _ := cmp.Or(c.in.decoded, c.in).valueAtPointer(sender.AppPointer)
+	value, _, _ := cmp.Or(c.in.Decoded, c.in).ValueAtPointer(sender.AppPointer)
 	app, _ := jsontext.AppendUnquote(nil, value) // empty unless it is a string
 	return string(app)
 }
@@ -52,12 +53,12 @@ func (c *claim) webhookQueryDigest() string {
 	if c.rule.webhookVerifier == nil {
 		return ""
 	}
-	return c.ownWebhookEndpoint().digestWithQueryExcept(c.rule.IgnoreQuery, c.in.r.URL.RawQuery)
+	return c.ownWebhookEndpoint().digestWithQueryExcept(c.rule.IgnoreQuery, c.in.HTTP.URL.RawQuery)
 }
 
 func (e webhookEndpoint) digestWithQueryExcept(ignored []string, query string) string {
 	var counted []string
-	for _, p := range parseQueryParams(query) {
+	for _, p := range payload.ParseQueryParams(query) {
 		if !slices.Contains(ignored, p[0]) {
 			counted = append(counted, url.QueryEscape(p[0])+"="+url.QueryEscape(p[1]))
 		}
@@ -82,7 +83,7 @@ const maxIgnoredParams = 8
 // matchesQueryDigest reports whether a record with this suffix has the query of a delivery. The record
 // may be from before a parameter was added to IgnoreQuery.
 func (r *Rule) matchesQueryDigest(endpoint webhookEndpoint, query, suffix string) bool {
-	sent := parseQueryParams(query)
+	sent := payload.ParseQueryParams(query)
 	names := slices.DeleteFunc(slices.Clone(r.IgnoreQuery), func(name string) bool {
 		return !slices.ContainsFunc(sent, func(p [2]string) bool { return p[0] == name })
 	})
@@ -116,17 +117,17 @@ func (c *claim) comparePathAndQueryWithRecord(rec *idem.Record) (samePath, sameQ
 	operation := rec.Operation
 	suffix := queryDigestPattern.FindString(operation)
 	plain := strings.TrimSuffix(operation, suffix)
-	samePath = operation == operationWithQueryDigest(c.rule.operationName(c.in.r), suffix) ||
+	samePath = operation == operationWithQueryDigest(c.rule.operationName(c.in.HTTP), suffix) ||
 		c.isFormerOperation(operation, suffix) ||
 		c.rule.Operation == "" &&
-			(operationMatchesRequest(plain, c.in.r) || operationMatchesRequest(plain, withToggledTrailingSlash(c.in.r)))
+			(operationMatchesRequest(plain, c.in.HTTP) || operationMatchesRequest(plain, withToggledTrailingSlash(c.in.HTTP)))
 
-	matches := func(e webhookEndpoint) bool { return c.rule.matchesQueryDigest(e, c.in.r.URL.RawQuery, suffix) }
+	matches := func(e webhookEndpoint) bool { return c.rule.matchesQueryDigest(e, c.in.HTTP.URL.RawQuery, suffix) }
 	own := c.ownWebhookEndpoint()
 	sameQuery = matches(own) ||
 		// The route may have gained or lost its operation since.
 		!c.rule.isNamedOperation(operation) &&
-			(matches(webhookEndpoint{app: own.app}) || matches(webhookEndpoint{own.app, c.rule.wildcardValues(c.in.r)})) ||
+			(matches(webhookEndpoint{app: own.app}) || matches(webhookEndpoint{own.app, c.rule.wildcardValues(c.in.HTTP)})) ||
 		// An older release names no endpoint. Nor does a route without a preset, but it has compared the whole request.
 		matches(webhookEndpoint{}) && (isFromOlderRelease(rec) || c.findFormerSettingsDigestInput(rec) != nil)
 	return samePath, sameQuery
@@ -147,7 +148,7 @@ func (c *claim) adoptRecordedQuery(ctx context.Context, on *client.Client, confl
 	case sameQuery && c.unbindOlderReleasedKey(ctx, on, rec):
 		return true
 	case sameQuery:
-		c.queryDigest, c.call.Operation = suffix, operationWithQueryDigest(c.rule.operationName(c.in.r), suffix)
+		c.queryDigest, c.call.Operation = suffix, operationWithQueryDigest(c.rule.operationName(c.in.HTTP), suffix)
 		if c.isFormerOperation(rec.Operation, suffix) {
 			c.call.Operation = rec.Operation
 		}

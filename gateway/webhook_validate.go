@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/webhook"
 )
@@ -135,8 +136,8 @@ func (r *Rule) checkWebhookRetention(namespace string, p *namespacePolicy) error
 }
 
 // verifyWebhookSignature refuses a delivery that the rule's sender has not signed.
-func (g *Guard) verifyWebhookSignature(in *bufferedRequest, r *Rule) *idem.Error {
-	if err := r.webhookVerifier.Verify(in.r.Header, in.body, time.Now()); err != nil {
+func (g *Guard) verifyWebhookSignature(in *payload.Request, r *Rule) *idem.Error {
+	if err := r.webhookVerifier.Verify(in.HTTP.Header, in.Body, time.Now()); err != nil {
 		g.warnOnce(r, "a webhook is not verified: "+err.Error())
 		return &idem.Error{Code: CodeSignatureInvalid, Detail: err.Error()}
 	}
@@ -148,6 +149,6 @@ func (g *Guard) verifyWebhookSignature(in *bufferedRequest, r *Rule) *idem.Error
 }
 
 // isWebhookSSLCheck reports whether a sender only tests its connection with this request.
-func (r *Rule) isWebhookSSLCheck(in *bufferedRequest) bool {
-	return r.webhookVerifier != nil && r.webhookVerifier.ChecksCertificate(in.r.Header, in.body)
+func (r *Rule) isWebhookSSLCheck(in *payload.Request) bool {
+	return r.webhookVerifier != nil && r.webhookVerifier.ChecksCertificate(in.HTTP.Header, in.Body)
 }

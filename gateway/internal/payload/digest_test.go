@@ -1,4 +1,4 @@
-package gateway
+package payload
 
 import (
 	"encoding/json/v2"
@@ -17,22 +17,22 @@ func FuzzRequestJSON(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, s string, present byte) {
-		q := &requestDigestFields{}
+		q := &DigestFields{}
 		for i, field := range []*string{&q.Query, &q.JSON, &q.Raw, &q.Parts} {
 			if present>>i&1 == 1 {
-				*field = strings.Repeat(quoteIfInvalidUTF8(s), i+1)
+				*field = strings.Repeat(QuoteIfInvalidUTF8(s), i+1)
 			}
 		}
 		for i, field := range []*[]string{&q.Type, &q.Encoding, &q.Account, &q.Method} {
 			if present>>(4+i)&1 == 1 {
-				*field = slices.Repeat(quoteEachIfInvalidUTF8(strings.Split(s, "|")), i+1)
+				*field = slices.Repeat(QuoteEachIfInvalidUTF8(strings.Split(s, "|")), i+1)
 			}
 		}
 		q.Route = q.Type
 		b, _ := json.Marshal(q)
 		want, _ := idem.Digest(b)
-		if got, err := idem.Digest(q.marshalCanonical()); err != nil || got != want {
-			t.Errorf("marshalCanonical = %s (%v), want the same digest as %s", q.marshalCanonical(), err, b)
+		if got, err := idem.Digest(q.MarshalCanonical()); err != nil || got != want {
+			t.Errorf("marshalCanonical = %s (%v), want the same digest as %s", q.MarshalCanonical(), err, b)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package gateway
+package payload
 
 import (
 	"bytes"
@@ -22,9 +22,9 @@ type formField struct{ name, value string }
 // jsonBodyFields are the fields in which GraphQL uploads and webhooks send their JSON body.
 var jsonBodyFields = []string{"operations", "payload"}
 
-// parseQueryParams returns the names and values in a query or form. It is as lenient as services
+// ParseQueryParams returns the names and values in a query or form. It is as lenient as services
 // are: url.ParseQuery drops fields that they accept.
-func parseQueryParams(query string) (all [][2]string) {
+func ParseQueryParams(query string) (all [][2]string) {
 	for pair := range strings.SplitSeq(query, "&") {
 		if name, value, _ := strings.Cut(pair, "="); pair != "" {
 			all = append(all, [2]string{queryUnescapeOrKeep(name), queryUnescapeOrKeep(value)})
@@ -42,7 +42,7 @@ func queryUnescapeOrKeep(s string) string {
 
 func parseURLEncodedForm(body string) formFields {
 	fields := formFields{}
-	for _, p := range parseQueryParams(body) {
+	for _, p := range ParseQueryParams(body) {
 		if p[1] != "" {
 			fields = append(fields, formField{p[0], p[1]})
 		}
@@ -89,10 +89,10 @@ func (f formField) pathInEmbeddedJSON(path []string) (rest []string, ok bool) {
 	return rest, rest != nil && isJSONObjectOrArray([]byte(f.value))
 }
 
-// valueAtPointer returns the value that pointer points to, as JSON. Different values are refused,
+// ValueAtPointer returns the value that pointer points to, as JSON. Different values are refused,
 // because services do not agree on which one counts.
 func (fields formFields) valueAtPointer(pointer string) (found jsontext.Value, ok bool, refused *idem.Error) {
-	path := splitJSONPointer(pointer)
+	path := SplitJSONPointer(pointer)
 	for _, f := range fields {
 		var v jsontext.Value
 		if len(path) == 1 && f.name == path[0] || slices.Equal(f.splitNameIntoJSONPath(), path) {
@@ -105,7 +105,7 @@ func (fields formFields) valueAtPointer(pointer string) (found jsontext.Value, o
 			}
 		} else if rest, inside := f.pathInEmbeddedJSON(path); inside {
 			if doc := jsontext.Value(f.value); doc.IsValid() {
-				v, _ = lookupJSONPointer(doc, buildJSONPointer(rest))
+				v, _ = LookupJSONPointer(doc, buildJSONPointer(rest))
 			} else {
 				return nil, false, newUnreadableBodyError(
 					errors.New("the JSON in a form field has a name twice, or is not UTF-8"))
@@ -133,7 +133,7 @@ func buildJSONPointer(path []string) (p jsontext.Pointer) {
 	return p
 }
 
-// hasPathThroughArrays is bufferedRequest.hasPointerThroughArrays for a form.
+// hasPathThroughArrays is Request.HasPointerThroughArrays for a form.
 func (fields formFields) hasPathThroughArrays(path []string) bool {
 	isIndex := func(step string) bool { return strings.Trim(step, "0123456789") == "" }
 	return slices.ContainsFunc(fields, func(f formField) bool {

@@ -1,4 +1,4 @@
-package gateway
+package payload
 
 import (
 	"bytes"
@@ -15,17 +15,17 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// decompressAndParseBody returns the request as a service reads it: decompressed to at most limit bytes, and
+// DecompressAndParseBody returns the request as a service reads it: decompressed to at most limit bytes, and
 // parsed if it is JSON or a form.
-func (req *bufferedRequest) decompressAndParseBody(limit int64) (*bufferedRequest, *idem.Error) {
-	out := &bufferedRequest{r: req.r, body: req.body, parsed: req.parsed, jsonChecked: req.doc != nil, doc: req.doc}
-	if codings := req.r.Header["Content-Encoding"]; len(codings) > 0 {
-		out.r = req.r.WithContext(req.r.Context())
-		out.r.Header = req.r.Header.Clone()
-		delete(out.r.Header, "Content-Encoding")
-		if !req.parsed && !isJSONObjectOrArray(req.body) { // or an outer handler has decoded it, and left the header
+func (req *Request) DecompressAndParseBody(limit int64) (*Request, *idem.Error) {
+	out := &Request{HTTP: req.HTTP, Body: req.Body, FromParsedForm: req.FromParsedForm, jsonChecked: req.doc != nil, doc: req.doc}
+	if codings := req.HTTP.Header["Content-Encoding"]; len(codings) > 0 {
+		out.HTTP = req.HTTP.WithContext(req.HTTP.Context())
+		out.HTTP.Header = req.HTTP.Header.Clone()
+		delete(out.HTTP.Header, "Content-Encoding")
+		if !req.FromParsedForm && !isJSONObjectOrArray(req.Body) { // or an outer handler has decoded it, and left the header
 			var err error
-			if out.body, err = decompress(req.body, codings, limit); errors.Is(err, errTooLarge) {
+			if out.Body, err = Decompress(req.Body, codings, limit); errors.Is(err, errTooLarge) {
 				return nil, &idem.Error{
 					Code:   idem.CodeRequestTooLarge,
 					Detail: fmt.Sprintf("the decompressed body is larger than the %d bytes that are guarded", limit),
@@ -39,34 +39,34 @@ func (req *bufferedRequest) decompressAndParseBody(limit int64) (*bufferedReques
 	if doc, refused := out.parseJSONBody(); doc != nil || refused != nil {
 		return out, refused
 	}
-	if plain := bytes.TrimPrefix(out.body, []byte("\ufeff")); isJSONObjectOrArray(plain) {
+	if plain := bytes.TrimPrefix(out.Body, []byte("\ufeff")); isJSONObjectOrArray(plain) {
 		out.doc = plain
 		return out, nil
 	}
 
 	var err error
-	media, params, _ := mime.ParseMediaType(req.r.Header.Get("Content-Type"))
+	media, params, _ := mime.ParseMediaType(req.HTTP.Header.Get("Content-Type"))
 	switch media {
 	case "application/x-www-form-urlencoded":
-		out.form = parseURLEncodedForm(string(out.body))
+		out.form = parseURLEncodedForm(string(out.Body))
 	case "multipart/form-data":
-		if out.form, err = parseMultipartForm(out.body, params["boundary"]); err != nil {
+		if out.form, err = parseMultipartForm(out.Body, params["boundary"]); err != nil {
 			return nil, newUnreadableBodyError(err)
 		}
 	}
 	return out, nil
 }
 
-// IsOpaque reports whether a result of decompressAndParseBody has a body that is neither JSON nor a form.
-func (req *bufferedRequest) IsOpaque() bool {
-	return req.doc == nil && req.form == nil && len(req.body) > 0
+// IsOpaque reports whether a result of DecompressAndParseBody has a body that is neither JSON nor a form.
+func (req *Request) IsOpaque() bool {
+	return req.doc == nil && req.form == nil && len(req.Body) > 0
 }
 
-// decompressedBody returns the body without its compression, if it can be decompressed.
-func (req *bufferedRequest) decompressedBody(limit int64) []byte {
-	plain, err := decompress(req.body, req.r.Header["Content-Encoding"], limit)
+// DecompressedBody returns the body without its compression, if it can be decompressed.
+func (req *Request) DecompressedBody(limit int64) []byte {
+	plain, err := Decompress(req.Body, req.HTTP.Header["Content-Encoding"], limit)
 	if err != nil {
-		return req.body
+		return req.Body
 	}
 	return plain
 }
@@ -78,10 +78,10 @@ func newUnreadableBodyError(cause error) *idem.Error {
 	}
 }
 
-// hasPointerThroughArrays reports whether the body has a value at pointer if arrays on the way there are
+// HasPointerThroughArrays reports whether the body has a value at pointer if arrays on the way there are
 // looked into, as in a batch of calls.
-func (req *bufferedRequest) hasPointerThroughArrays(pointer string) bool {
-	path := splitJSONPointer(pointer)
+func (req *Request) HasPointerThroughArrays(pointer string) bool {
+	path := SplitJSONPointer(pointer)
 	if req.doc != nil {
 		return jsonDocumentHasPath(req.doc, path)
 	}
@@ -94,8 +94,8 @@ var errTooLarge = errors.New("the decompressed body is too large")
 // size limit.
 const maxContentEncodings = 4
 
-// decompress undoes the codings in the lines of a Content-Encoding header.
-func decompress(body []byte, lines []string, limit int64) ([]byte, error) {
+// Decompress undoes the codings in the lines of a Content-Encoding header.
+func Decompress(body []byte, lines []string, limit int64) ([]byte, error) {
 	codings := strings.Split(strings.ToLower(strings.Join(lines, ",")), ",")
 	if len(codings) > maxContentEncodings {
 		return nil, fmt.Errorf("it has more than %d content encodings", maxContentEncodings)

@@ -1,4 +1,4 @@
-package gateway
+package payload
 
 import (
 	"bufio"
@@ -23,8 +23,8 @@ const (
 	maxMethodField = 256
 )
 
-// methodCheck returns an error if a request must not name this method.
-type methodCheck func(method string) *idem.Error
+// MethodCheck returns an error if a request must not name this method.
+type MethodCheck func(method string) *idem.Error
 
 var (
 	// methodFieldName has the names that frameworks take for _method: PHP's .method, Rack's [_method] and Express's _method[].
@@ -33,8 +33,8 @@ var (
 	nameOfPart = regexp.MustCompile(`(?i);\s*name=["']?([^"';]*)`)
 )
 
-// checkURLEncodedMethodFields checks each _method in a query or form. Rack 2 also separates fields by a semicolon.
-func checkURLEncodedMethodFields(form io.ByteReader, check methodCheck) *idem.Error {
+// CheckURLEncodedMethodFields checks each _method in a query or form. Rack 2 also separates fields by a semicolon.
+func CheckURLEncodedMethodFields(form io.ByteReader, check MethodCheck) *idem.Error {
 	var field []byte
 	for {
 		c, err := form.ReadByte()
@@ -55,7 +55,7 @@ func checkURLEncodedMethodFields(form io.ByteReader, check methodCheck) *idem.Er
 	}
 }
 
-func checkMultipartMethodFields(parts *multipart.Reader, check methodCheck) *idem.Error {
+func checkMultipartMethodFields(parts *multipart.Reader, check MethodCheck) *idem.Error {
 	for {
 		part, err := parts.NextPart()
 		if err != nil {
@@ -76,11 +76,11 @@ func checkMultipartMethodFields(parts *multipart.Reader, check methodCheck) *ide
 
 // newFormSearch returns the search for a body of this type, or nil if that is no form.
 // Rack reads a body without a type or a boundary as urlencoded.
-func newFormSearch(contentType string, check methodCheck) func(io.Reader) *idem.Error {
+func newFormSearch(contentType string, check MethodCheck) func(io.Reader) *idem.Error {
 	switch media := strings.ToLower(strings.TrimSpace(contentType)); {
 	case media == "", strings.HasPrefix(media, "application/x-www-form-urlencoded"),
 		strings.HasPrefix(media, "multipart/") && !strings.Contains(media, "boundary"):
-		return func(form io.Reader) *idem.Error { return checkURLEncodedMethodFields(bufio.NewReader(form), check) }
+		return func(form io.Reader) *idem.Error { return CheckURLEncodedMethodFields(bufio.NewReader(form), check) }
 	case strings.HasPrefix(media, "multipart/"):
 		_, params, err := mime.ParseMediaType(contentType)
 		boundary := params["boundary"]
@@ -95,15 +95,15 @@ func newFormSearch(contentType string, check methodCheck) func(io.Reader) *idem.
 	return nil
 }
 
-// checkMethodFieldsInBody checks each _method in the form of q, and returns q with a body that can be read again.
-func checkMethodFieldsInBody(q *http.Request, check methodCheck) (*http.Request, *idem.Error) {
+// CheckMethodFieldsInBody checks each _method in the form of q, and returns q with a body that can be read again.
+func CheckMethodFieldsInBody(q *http.Request, check MethodCheck) (*http.Request, *idem.Error) {
 	search := newFormSearch(q.Header.Get("Content-Type"), check)
 	if search == nil || q.Body == nil || q.Body == http.NoBody {
 		return q, nil
 	}
 
 	start, err := io.ReadAll(io.LimitReader(q.Body, maxFormHeldBack))
-	plain, undecoded := decompress(start, q.Header["Content-Encoding"], maxFormHeldBack)
+	plain, undecoded := Decompress(start, q.Header["Content-Encoding"], maxFormHeldBack)
 	if undecoded != nil {
 		plain = start
 	}
@@ -167,14 +167,14 @@ func (u *searchedUpload) Read(p []byte) (int, error) {
 		u.toSearch.Close()
 		<-u.ended
 		if u.refusal != nil {
-			return 0, methodOverrideError{u.refusal}
+			return 0, MethodOverrideError{u.refusal}
 		}
 	}
 	return n, err
 }
 
-// methodOverrideError ends the body of a POST whose _method was found only after it had begun to pass.
-type methodOverrideError struct{ refusal *idem.Error }
+// MethodOverrideError ends the body of a POST whose _method was found only after it had begun to pass.
+type MethodOverrideError struct{ Refusal *idem.Error }
 
 // Error implements error.
-func (e methodOverrideError) Error() string { return e.refusal.Detail }
+func (e MethodOverrideError) Error() string { return e.Refusal.Detail }

@@ -1,4 +1,4 @@
-package gateway
+package payload
 
 import (
 	"bytes"
@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// validateJSONPointer refuses a text that points to no member or element of a document.
-func validateJSONPointer(s string) error {
+// ValidateJSONPointer refuses a text that points to no member or element of a document.
+func ValidateJSONPointer(s string) error {
 	if !strings.HasPrefix(s, "/") || !jsontext.Pointer(s).IsValid() {
 		return fmt.Errorf("%q is not a JSON pointer such as /idempotencyKey", s)
 	}
 	return nil
 }
 
-// lookupJSONPointer returns the value that p points to in a well-formed document.
-func lookupJSONPointer(doc jsontext.Value, p jsontext.Pointer) (jsontext.Value, bool) {
+// LookupJSONPointer returns the value that p points to in a well-formed document.
+func LookupJSONPointer(doc jsontext.Value, p jsontext.Pointer) (jsontext.Value, bool) {
 	dec := jsontext.NewDecoder(strings.NewReader(string(doc)))
 	for token := range p.Tokens() {
 		switch dec.PeekKind() {
@@ -158,8 +158,8 @@ func isJSONObjectOrArray(b []byte) bool {
 	return (v.Kind() == '{' || v.Kind() == '[') && v.IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 }
 
-// splitJSONPointer returns the names and indexes in a pointer.
-func splitJSONPointer(pointer string) []string {
+// SplitJSONPointer returns the names and indexes in a pointer.
+func SplitJSONPointer(pointer string) []string {
 	return slices.Collect(jsontext.Pointer(pointer).Tokens())
 }
 

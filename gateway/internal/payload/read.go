@@ -1,4 +1,4 @@
-package gateway
+package payload
 
 import (
 	"bytes"
@@ -25,14 +25,14 @@ const maxPreallocated = 1 << 20
 // codeRequestTimeout is gateway.CodeRequestTimeout.
 const codeRequestTimeout idem.Code = "request_timeout"
 
-// readWholeRequest reads the whole body. It refuses one with more than limit bytes.
-func readWholeRequest(w http.ResponseWriter, r *http.Request, limit int64) (*bufferedRequest, *idem.Error) {
-	in := &bufferedRequest{r: r}
+// Read reads the whole body. It refuses one with more than limit bytes.
+func Read(w http.ResponseWriter, r *http.Request, limit int64) (*Request, *idem.Error) {
+	in := &Request{HTTP: r}
 	if r.Body == nil || r.Body == http.NoBody {
 		return in, nil
 	}
 	if r.ContentLength > limit {
-		return nil, newBodyTooLargeError(limit)
+		return nil, NewTooLargeError(limit)
 	}
 
 	body := &minRateBodyReader{
@@ -56,14 +56,14 @@ func readWholeRequest(w http.ResponseWriter, r *http.Request, limit int64) (*buf
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		return nil, newBodyTooLargeError(limit)
+		return nil, NewTooLargeError(limit)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body ends before its Content-Length"}
 	case err != nil:
 		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body could not be read"}
 	}
 
-	in.body = buf.Bytes()
+	in.Body = buf.Bytes()
 	return in, nil
 }
 
@@ -89,8 +89,8 @@ func (r *minRateBodyReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// newBodyTooLargeError returns the refusal of a body with more than limit bytes.
-func newBodyTooLargeError(limit int64) *idem.Error {
+// NewTooLargeError returns the refusal of a body with more than limit bytes.
+func NewTooLargeError(limit int64) *idem.Error {
 	return &idem.Error{
 		Code:   idem.CodeRequestTooLarge,
 		Detail: "the body is larger than the " + strconv.FormatInt(limit, 10) + " bytes that are guarded",

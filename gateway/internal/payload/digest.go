@@ -1,4 +1,4 @@
-package gateway
+package payload
 
 import (
 	"bytes"
@@ -15,10 +15,10 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// requestDigestFields is what the digest of a request covers: the query, the type of the body, and
+// DigestFields is what the digest of a request covers: the query, the type of the body, and
 // the digest of the body. For JSON that is the digest of its canonical form, otherwise
 // that of the bytes.
-type requestDigestFields struct {
+type DigestFields struct {
 	Query    string   `json:"query"`
 	Type     []string `json:"contentType"`
 	Encoding []string `json:"contentEncoding,omitempty"`
@@ -26,45 +26,45 @@ type requestDigestFields struct {
 	Raw      string   `json:"raw,omitempty"`
 	Parts    string   `json:"parts,omitempty"`   // of a multipart body
 	Account  []string `json:"account,omitempty"` // chosen by the caller
-	Method   []string `json:"method,omitempty"`  // values of override headers (see methodOverrideHeaders)
+	Method   []string `json:"method,omitempty"`  // values of override headers (see MethodOverrideHeaders)
 	Route    []string `json:"route,omitempty"`   // under an operation: the method, and what the placeholders match
 }
 
-// digestFields returns the fields that do not depend on the route, so neither Account nor Route.
+// DigestFields returns the fields that do not depend on the route, so neither Account nor Route.
 // ignore has the JSON pointers that do not count, in which "*" matches any member or index.
-func (req *bufferedRequest) digestFields[P ~string](ignore []P) *requestDigestFields {
-	if req.decoded != nil { // a retry may compress the same body to other bytes
-		return req.decoded.digestFields(ignore)
+func (req *Request) DigestFields[P ~string](ignore []P) *DigestFields {
+	if req.Decoded != nil { // a retry may compress the same body to other bytes
+		return req.Decoded.DigestFields(ignore)
 	}
 
-	fields := &requestDigestFields{
-		Query:    quoteIfInvalidUTF8(req.r.URL.RawQuery),
-		Type:     quoteEachIfInvalidUTF8(req.r.Header["Content-Type"]),
-		Encoding: quoteEachIfInvalidUTF8(req.r.Header["Content-Encoding"]),
+	fields := &DigestFields{
+		Query:    QuoteIfInvalidUTF8(req.HTTP.URL.RawQuery),
+		Type:     QuoteEachIfInvalidUTF8(req.HTTP.Header["Content-Type"]),
+		Encoding: QuoteEachIfInvalidUTF8(req.HTTP.Header["Content-Encoding"]),
 	}
-	for _, name := range methodOverrideHeaders {
-		fields.Method = append(fields.Method, quoteEachIfInvalidUTF8(req.r.Header[name])...)
+	for _, name := range MethodOverrideHeaders {
+		fields.Method = append(fields.Method, QuoteEachIfInvalidUTF8(req.HTTP.Header[name])...)
 	}
 
-	if req.hasJSONContentType() && len(req.body) > 0 {
-		if sum, ok := digestJSON(req.body, ignore); ok {
+	if req.hasJSONContentType() && len(req.Body) > 0 {
+		if sum, ok := digestJSON(req.Body, ignore); ok {
 			fields.JSON = sum
 			return fields
 		}
 	}
 	if media, sum, ok := req.digestMultipartBody(); ok {
-		fields.Type, fields.Parts = []string{quoteIfInvalidUTF8(media)}, sum
+		fields.Type, fields.Parts = []string{QuoteIfInvalidUTF8(media)}, sum
 		return fields
 	}
-	sum := sha256.Sum256(req.body)
+	sum := sha256.Sum256(req.Body)
 	fields.Raw = hex.EncodeToString(sum[:])
 	return fields
 }
 
 // digestMultipartBody returns the type and the digest of a multipart body without its boundary, which
 // clients generate anew for each try.
-func (req *bufferedRequest) digestMultipartBody() (media, sum string, ok bool) {
-	lines := req.r.Header["Content-Type"]
+func (req *Request) digestMultipartBody() (media, sum string, ok bool) {
+	lines := req.HTTP.Header["Content-Type"]
 	if len(lines) != 1 {
 		return "", "", false
 	}
@@ -75,16 +75,16 @@ func (req *bufferedRequest) digestMultipartBody() (media, sum string, ok bool) {
 	}
 	delete(params, "boundary")
 	var all []byte
-	parts := bytes.Split(slices.Concat([]byte("\r\n"), req.body), []byte("\r\n--"+boundary))
+	parts := bytes.Split(slices.Concat([]byte("\r\n"), req.Body), []byte("\r\n--"+boundary))
 	for _, part := range parts {
-		all = appendLengthPrefixed(all, string(part))
+		all = AppendLengthPrefixed(all, string(part))
 	}
 	whole := sha256.Sum256(all)
 	return mime.FormatMediaType(media, params), hex.EncodeToString(whole[:]), len(parts) > 2
 }
 
-// quoteIfInvalidUTF8 returns s as valid UTF-8. Different strings have different results.
-func quoteIfInvalidUTF8(s string) string {
+// QuoteIfInvalidUTF8 returns s as valid UTF-8. Different strings have different results.
+func QuoteIfInvalidUTF8(s string) string {
 	if utf8.ValidString(s) {
 		return s
 	}
@@ -105,24 +105,24 @@ func digestJSON[P ~string](doc jsontext.Value, ignore []P) (sum string, ok bool)
 	return sum, refused == nil
 }
 
-// quoteEachIfInvalidUTF8 is quoteIfInvalidUTF8 for a list.
-func quoteEachIfInvalidUTF8(list []string) []string {
+// QuoteEachIfInvalidUTF8 is QuoteIfInvalidUTF8 for a list.
+func QuoteEachIfInvalidUTF8(list []string) []string {
 	out := make([]string, len(list))
 	for i, s := range list {
-		out[i] = quoteIfInvalidUTF8(s)
+		out[i] = QuoteIfInvalidUTF8(s)
 	}
 	return out
 }
 
-// appendLengthPrefixed appends a text with its length, so that different lists of texts never
+// AppendLengthPrefixed appends a text with its length, so that different lists of texts never
 // have the same bytes.
-func appendLengthPrefixed(b []byte, part string) []byte {
+func AppendLengthPrefixed(b []byte, part string) []byte {
 	return append(binary.BigEndian.AppendUint64(b, uint64(len(part))), part...)
 }
 
-// marshalCanonical returns f as JSON, with its members in canonical order. Every request needs it, so it uses
+// MarshalCanonical returns f as JSON, with its members in canonical order. Every request needs it, so it uses
 // no reflection. The result is that of the library for the tags of the type.
-func (f *requestDigestFields) marshalCanonical() jsontext.Value {
+func (f *DigestFields) MarshalCanonical() jsontext.Value {
 	b := append(make([]byte, 0, 192), '{')
 	list := func(name string, values []string) {
 		if len(values) > 0 {
@@ -164,6 +164,6 @@ func appendQuoted(b []byte, s string) []byte {
 	return b
 }
 
-// methodOverrideHeaders are headers that make some upstreams treat a request as one with another
+// MethodOverrideHeaders are headers that make some upstreams treat a request as one with another
 // method. Digests cover their values in this order.
-var methodOverrideHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
+var MethodOverrideHeaders = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
