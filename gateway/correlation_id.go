@@ -10,11 +10,9 @@ import (
 )
 
 // The correlation id of a request goes to the service and to the caller, and is in the record and
-// in the log. It is taken from the first of these headers that has a valid one.
-const (
-	correlationHeader = "X-Correlation-Id"
-	requestIDHeader   = "X-Request-Id"
-)
+// in the log. It is taken from the first of X-Correlation-Id and X-Request-Id that has a valid one.
+
+const requestIDHeader = "X-Request-Id"
 
 // assignCorrelationID chooses the correlation id of a request, and puts it into the response. rule may be nil.
 func assignCorrelationID(w http.ResponseWriter, q *http.Request, rule *Rule) string {

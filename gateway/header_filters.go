@@ -13,54 +13,6 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// neverRecorded are the headers that are not recorded, even if a rule names them. They
-// belong to one connection (RFC 9110 section 7.6.1), to one caller or to one moment, or
-// a replay sets them itself.
-var neverRecorded = map[string]bool{
-	"Connection": true, "Keep-Alive": true, "Proxy-Connection": true, "Proxy-Authenticate": true, "Proxy-Authorization": true,
-	"Proxy-Authentication-Info": true, "Te": true, "Trailer": true, "Transfer-Encoding": true, "Upgrade": true,
-	"Set-Cookie": true, "Set-Cookie2": true, "Authorization": true, "Www-Authenticate": true,
-	"Date": true, "Server": true, "Content-Length": true, correlationHeader: true,
-	"Idempotent-Replayed": true, "Onced-Outcome": true, "Onced-Response-Omitted": true, guardHeader: true, actionHeader: true,
-}
-
-// headersToRecord returns the headers of a response that are recorded, sorted by name. Lines
-// with the same name keep their order. If names is not nil, only those are recorded.
-func headersToRecord(h http.Header, names []string) [][2]string {
-	perConnection := parseConnectionHeader(h)
-	list := make([]string, 0, len(h))
-	for name := range h {
-		switch {
-		case neverRecorded[http.CanonicalHeaderKey(name)], strings.HasPrefix(name, http.TrailerPrefix):
-		case slices.Contains(perConnection, name):
-		case names != nil && !slices.Contains(names, name):
-		default:
-			list = append(list, name)
-		}
-	}
-	slices.Sort(list)
-	kept := make([][2]string, 0, len(list))
-	for _, name := range list {
-		for _, v := range h[name] {
-			kept = append(kept, [2]string{name, v})
-		}
-	}
-	return kept
-}
-
-// parseConnectionHeader returns the header names in Connection headers, in canonical form.
-func parseConnectionHeader(h http.Header) []string {
-	var tokens []string
-	for _, line := range h["Connection"] {
-		for t := range strings.SplitSeq(line, ",") {
-			if t = strings.Trim(t, " \t"); t != "" {
-				tokens = append(tokens, http.CanonicalHeaderKey(t))
-			}
-		}
-	}
-	return tokens
-}
-
 // protectedHeaders are the headers that Connection must not name. A proxy removes the headers
 // that Connection names. The upstream would then see a different request from the one
 // that was digested, or one without its key.

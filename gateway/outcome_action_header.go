@@ -11,9 +11,6 @@ import (
 // On a rule with ActionHeader, the service names the outcome in a header of its response. Any response
 // that names none leaves the key uncertain, and nothing but an operator may free that key.
 
-// actionHeader is the response header in which a service says what happens to the key.
-const actionHeader = "Onced-Action"
-
 // namedAction is what the actionHeader of a response asks for.
 type namedAction struct {
 	action  Action // 0: the response names no valid action

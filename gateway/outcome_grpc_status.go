@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/json/v2"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -111,7 +110,7 @@ const (
 // readStatusFromFrames returns the status in the last frame of a body, or "", and whether a message
 // may have come before it.
 func (p rpcProtocol) readStatusFromFrames(response *capturedResponse) (status string, messages bool) {
-	body, err := payload.Decompress(response.body.bytes(), response.sent["Content-Encoding"], maxInspectedBody)
+	body, err := payload.Decompress(response.KeptBody(), response.sent["Content-Encoding"], maxInspectedBody)
 	if err != nil || !response.hasWholeBody() {
 		return "", true
 	}
@@ -177,44 +176,4 @@ func decodeChunkedBase64(text []byte) (plain []byte) {
 		}
 	}
 	return plain
-}
-
-// extractTrailers returns the trailers of a response. head has the headers that it began
-// with, and final those of its ResponseWriter after the handler has returned.
-func extractTrailers(head, final http.Header) http.Header {
-	if len(head["Trailer"]) == 0 && !hasTrailers(final) {
-		return nil
-	}
-	trailers, announced := http.Header{}, parseHeaderNameList(head["Trailer"])
-	for name, lines := range final {
-		if plain, prefixed := strings.CutPrefix(name, http.TrailerPrefix); prefixed || slices.Contains(announced, name) {
-			for _, line := range lines {
-				trailers.Add(plain, line)
-			}
-		}
-	}
-	return trailers
-}
-
-// headersAndTrailersToRecord is headersToRecord for a whole response. Its trailers are kept as headers that a
-// Trailer header names, because older guards cannot read a record with another field.
-func headersAndTrailersToRecord(head, trailers http.Header, names []string) [][2]string {
-	if names != nil && rpcProtocolOf(head) != noRPC {
-		names = append(slices.Clip(names), "Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message",
-			"Grpc-Status-Details-Bin", "Connect-Content-Encoding")
-	}
-	if len(trailers) == 0 {
-		return headersToRecord(head, names)
-	}
-	head = maps.Clone(head)
-	maps.DeleteFunc(head, func(name string, _ []string) bool { return trailers[name] != nil })
-	kept, last := headersToRecord(head, names), headersToRecord(trailers, names)
-	var announced []string
-	for _, line := range last {
-		announced = append(announced, line[0])
-	}
-	if announced != nil {
-		kept = append(kept, [2]string{"Trailer", strings.Join(slices.Compact(announced), ", ")})
-	}
-	return append(kept, last...)
 }

@@ -202,7 +202,8 @@ func TestRPC_RecordKeepsTheStatusAndTheTrailers(t *testing.T) {
 		},
 	} {
 		before := fmt.Sprint(c.head)
-		if got := fmt.Sprint(headersAndTrailersToRecord(c.head, extractTrailers(c.head, c.final), c.listed)); got != c.want {
+		rule := &Rule{Headers: c.listed}
+		if got := fmt.Sprint(rule.selectHeadersToRecord(c.head, extractTrailers(c.head, c.final))); got != c.want {
 			t.Errorf("%s: recorded headers = %s, want %s", c.name, got, c.want)
 		}
 		if after := fmt.Sprint(c.head); after != before {

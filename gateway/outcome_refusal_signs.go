@@ -99,5 +99,5 @@ func (f attemptFacts) describeBareRefusal(middleware bool) string {
 
 // warnOfBareRefusal logs once for each route and status why keys become uncertain.
 func (run *guardedRequestRun) warnOfBareRefusal() {
-	run.g.warnOnce(run.rule, "a key is uncertain, because "+run.facts.describeBareRefusal(run.recorder.middleware))
+	run.g.warnOnce(run.rule, "a key is uncertain, because "+run.facts.describeBareRefusal(run.middleware))
 }

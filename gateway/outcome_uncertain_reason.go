@@ -33,7 +33,7 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 	f := run.facts
 	switch {
 	case d.bareRefusal:
-		return f.describeBareRefusal(run.recorder.middleware)
+		return f.describeBareRefusal(run.middleware)
 	case f.end == panicked:
 		return fmt.Sprintf("the handler panicked with %T", run.panicValue)
 	case f.end == notExclusive:
@@ -108,7 +108,7 @@ func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 		facts = append(facts, "setting",
 			"if the service responds with 409 only when it refuses a request for good and without effect, "+
 				"and never to a repeat of a request that has run or is running, set "+
-				formatStatusRuleHint(http.StatusConflict, Fail, run.recorder.middleware))
+				formatStatusRuleHint(http.StatusConflict, Fail, run.middleware))
 	}
 	run.logger().Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved",
 		facts...)

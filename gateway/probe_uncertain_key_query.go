@@ -248,17 +248,17 @@ func (r *Rule) askServiceAboutUncertainKey(
 	if found.Response == nil {
 		return found, nil
 	}
-	resp, err := parseHandwrittenResponse(&idem.Record{Status: found.Verdict, Response: found.Response})
+	written := &idem.Record{Status: found.Verdict, Response: found.Response}
+	stored, status, err := encodeHandwritten(written, r.maxRecordedBody(limit), limit)
 	if err != nil { // the response was null
 		found.Response = nil
 		return found, nil
 	}
 
 	if found.Verdict == "failed" {
-		found.ErrorCode = fmt.Sprintf("http_%d", resp.status)
+		found.ErrorCode = fmt.Sprintf("http_%d", status)
 	}
-	keepBody := !resp.omitted && resp.body.length <= r.maxRecordedBody(limit)
-	found.Response, _ = encodeStoredResponse(resp.status, resp.headers, resp.body.data, keepBody, limit)
+	found.Response = stored
 	return found, nil
 }
 

@@ -1,6 +1,54 @@
 package gateway
 
-import "slices"
+import (
+	"net/http"
+	"slices"
+	"strconv"
+)
+
+// capturedResponse is what is known of a response so far.
+type capturedResponse struct {
+	status   int         // 0: not written yet
+	sent     http.Header // the headers when the status was written
+	hopByHop http.Header // what a proxy has removed from them, if the outcome depends on it
+	body     capturedBody
+	maxBody  int64 // limit of the bytes that are kept in body
+	size     int64 // of the body so far, including what is not kept
+}
+
+// appendBody records part of the body.
+func (c *capturedResponse) appendBody(b []byte) {
+	c.size += int64(len(b))
+	if free := c.maxBody - c.body.length; free > 0 {
+		c.body.add(b[:min(free, int64(len(b)))], min(c.contentLength(), c.maxBody))
+	}
+}
+
+// contentLength returns the Content-Length that the handler has set, or -1.
+func (c *capturedResponse) contentLength() int64 {
+	n, err := strconv.ParseInt(c.sent.Get("Content-Length"), 10, 64)
+	if err != nil {
+		return -1
+	}
+	return n
+}
+
+// KeptBody returns the part of the body that is kept, which is at most maxBody bytes.
+func (c *capturedResponse) KeptBody() []byte { return c.body.bytes() }
+
+// hasWholeBody reports whether all of the body so far is kept.
+func (c *capturedResponse) hasWholeBody() bool { return c.size == c.body.length }
+
+// isTruncated reports whether the handler wrote less than its Content-Length.
+func (c *capturedResponse) isTruncated() bool {
+	n := c.contentLength()
+	return n >= 0 && statusAllowsBody(c.status) && c.size < n
+}
+
+// statusAllowsBody reports whether a response with this status may have a body.
+func statusAllowsBody(status int) bool {
+	return status >= 200 && status != http.StatusNoContent && status != http.StatusNotModified
+}
 
 // maxBodyBlock is the largest block that a capturedBody adds when it does not know its length.
 const maxBodyBlock = 32 << 10

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"encoding/json/jsontext"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,7 +19,7 @@ const minBufferedBody = 64 << 10
 
 // responseRecorder is the http.ResponseWriter of a guarded handler. It captures the response for the
 // record, and holds back its end until the key is settled, so that a caller who has the whole response
-// can rely on it. Each guardedRequestRun has one.
+// can rely on it. Each guarded request has one.
 //
 // It begins by buffering, and sends only 1xx responses. It starts streaming if the response is larger than
 // maxBuffered, has the Content-Type of a stream, or goes on for flushDelay after a flush. The end still
@@ -29,7 +28,7 @@ const minBufferedBody = 64 << 10
 //
 // The handler's goroutine writes to it, and so does the timer of a delayed flush; mu keeps the two apart.
 // The handler is done with it when it has returned (cancelDelayedFlush), or, in a middleware, has flushed
-// a whole response (sealed). Only then do the run's other goroutines use it, without the lock. A handler
+// a whole response (sealed). Only then do other goroutines use it, without the lock. A handler
 // that works on after sealing may still change header, so nothing else reads that field any more.
 //
 // If the caller disconnects or reads too slowly, it loses the response, but the outcome is still
@@ -39,12 +38,8 @@ type responseRecorder struct {
 	w            http.ResponseWriter
 	maxBuffered  int64         // limit of the bytes that are held back
 	writeTimeout time.Duration // timeout of each write to the caller
-	// middleware means that the handler expects what net/http does: it sees the headers of
-	// outer handlers, and a missing Content-Type is detected.
-	middleware bool
-	// withheld means that not even the status is sent before the settlement. A body that is
-	// too large to be held is dropped.
-	withheld bool
+	middleware   bool          // see recorderOptions
+	withheld     bool          // see recorderOptions
 
 	outer      http.Header // the headers that outer handlers have set
 	header     http.Header
@@ -64,21 +59,66 @@ type responseRecorder struct {
 	complete chan struct{} // closed when sealed is set
 }
 
-func newResponseRecorder(
-	w http.ResponseWriter, capture, maxBuffered int64, writeTimeout time.Duration, middleware bool,
-) *responseRecorder {
+// recorderOptions say how much of a response is kept, and how it is sent.
+type recorderOptions struct {
+	MaxRecorded  int64         // how many bytes of a body its record can have; at least so many are held back
+	MaxInspected int64         // how many bytes of a body are needed to decide the outcome
+	WriteTimeout time.Duration // of each write to the caller
+	// Middleware means that the handler expects what net/http does: it sees the headers of
+	// outer handlers, and a missing Content-Type is detected.
+	Middleware bool
+	// Withheld means that not even the status is sent before the settlement. A body that is
+	// too large to be held is dropped.
+	Withheld bool
+}
+
+// newResponseRecorder returns a recorder for the caller behind w.
+func newResponseRecorder(w http.ResponseWriter, o recorderOptions) *responseRecorder {
+	maxBuffered := max(o.MaxRecorded, minBufferedBody)
 	r := &responseRecorder{
 		w:                w,
-		capturedResponse: capturedResponse{maxBody: max(capture, maxBuffered)},
+		capturedResponse: capturedResponse{maxBody: max(o.MaxInspected, maxBuffered)},
 		maxBuffered:      maxBuffered,
-		writeTimeout:     writeTimeout,
-		middleware:       middleware,
+		writeTimeout:     o.WriteTimeout,
+		middleware:       o.Middleware,
+		withheld:         o.Withheld,
 		header:           http.Header{},
 	}
-	if middleware {
+	if o.Middleware {
 		r.outer, r.header, r.complete = w.Header().Clone(), w.Header().Clone(), make(chan struct{})
 	}
 	return r
+}
+
+// WhenSealed returns a channel that is closed once a middleware's handler has flushed its whole response.
+func (r *responseRecorder) WhenSealed() <-chan struct{} { return r.complete }
+
+// IsSealed reports whether the handler has flushed its whole response. It may still be running.
+func (r *responseRecorder) IsSealed() bool { return r.sealed }
+
+// IsStreaming reports whether the status and the body so far have been sent to the caller.
+func (r *responseRecorder) IsStreaming() bool { return r.streaming }
+
+// EchoedMark returns the guardHeader of the response, which the caller does not get.
+func (r *responseRecorder) EchoedMark() string { return r.echoedMark }
+
+// RequestedTTL returns the ttlHeader of the response, which the caller does not get.
+func (r *responseRecorder) RequestedTTL() string { return r.ttl }
+
+// FinalTrailers returns the trailers of the response. A handler that has sealed its response
+// has none, and may still be writing to its headers.
+func (r *responseRecorder) FinalTrailers() http.Header {
+	if r.sealed {
+		return nil
+	}
+	return extractTrailers(r.head, r.header)
+}
+
+// SuggestRetryAfter adds Retry-After to a response whose handler has written its status without that header.
+func (r *responseRecorder) SuggestRetryAfter(pause time.Duration) {
+	if r.head != nil && r.head.Get("Retry-After") == "" {
+		r.head.Set("Retry-After", strconv.Itoa(int(pause.Seconds())))
+	}
 }
 
 // SetWriteDeadline is for http.ResponseController. There is no Unwrap, because a handler
@@ -131,21 +171,6 @@ func (r *responseRecorder) WriteHeader(status int) {
 	}
 }
 
-// withoutOuterHandlerHeaders returns a handler's own part of head. outer has what outer handlers had set before it ran.
-func withoutOuterHandlerHeaders(head, outer http.Header) http.Header {
-	if len(outer) == 0 {
-		return head
-	}
-	own := maps.Clone(head)
-	for name, lines := range outer {
-		all := own[name]
-		if name != "Content-Type" && len(all) > 0 && len(all) >= len(lines) && slices.Equal(all[:len(lines)], lines) {
-			own[name] = all[len(lines):]
-		}
-	}
-	return own
-}
-
 // sniffContentType detects a missing Content-Type from the body so far, as net/http does.
 func (r *responseRecorder) sniffContentType() {
 	_, typed := r.head["Content-Type"]
@@ -153,16 +178,6 @@ func (r *responseRecorder) sniffContentType() {
 		detected := []string{http.DetectContentType(r.body.bytes())}
 		r.head["Content-Type"], r.sent["Content-Type"] = detected, detected
 	}
-}
-
-// isStreamingContentType reports whether a response is meant to be read while it is written.
-func isStreamingContentType(h http.Header) bool {
-	media, _, _ := strings.Cut(h.Get("Content-Type"), ";")
-	switch strings.ToLower(strings.TrimSpace(media)) {
-	case "text/event-stream", "application/x-ndjson", "application/grpc":
-		return true
-	}
-	return false
 }
 
 // Write implements http.ResponseWriter.
@@ -338,56 +353,4 @@ func (r *responseRecorder) sendRestOfResponse() {
 			r.w.Header()[name] = v
 		}
 	}
-}
-
-func hasTrailers(h http.Header) bool {
-	for name := range h {
-		if strings.HasPrefix(name, http.TrailerPrefix) {
-			return true
-		}
-	}
-	return false
-}
-
-func parseHeaderNameList(lines []string) []string {
-	return parseConnectionHeader(http.Header{"Connection": lines})
-}
-
-func statusAllowsBody(status int) bool {
-	return status >= 200 && status != http.StatusNoContent && status != http.StatusNotModified
-}
-
-// capturedResponse is what is known of a response so far.
-type capturedResponse struct {
-	status   int         // 0: not written yet
-	sent     http.Header // the headers when the status was written
-	hopByHop http.Header // what a proxy has removed from them, if the outcome depends on it
-	body     capturedBody
-	maxBody  int64 // limit of the bytes that are kept in body
-	size     int64 // of the body so far, including what is not kept
-}
-
-// appendBody records part of the body.
-func (c *capturedResponse) appendBody(b []byte) {
-	c.size += int64(len(b))
-	if free := c.maxBody - c.body.length; free > 0 {
-		c.body.add(b[:min(free, int64(len(b)))], min(c.contentLength(), c.maxBody))
-	}
-}
-
-// contentLength returns the Content-Length that the handler has set, or -1.
-func (c *capturedResponse) contentLength() int64 {
-	n, err := strconv.ParseInt(c.sent.Get("Content-Length"), 10, 64)
-	if err != nil {
-		return -1
-	}
-	return n
-}
-
-func (c *capturedResponse) hasWholeBody() bool { return c.size == c.body.length }
-
-// isTruncated reports whether the handler wrote less than its Content-Length.
-func (c *capturedResponse) isTruncated() bool {
-	n := c.contentLength()
-	return n >= 0 && statusAllowsBody(c.status) && c.size < n
 }

@@ -32,7 +32,12 @@ func (r *Rule) selectHeadersToRecord(head, trailers http.Header) [][2]string {
 	if r.StatusOnly && r.Headers == nil {
 		head, trailers = withoutSessionHeaders(head), withoutSessionHeaders(trailers)
 	}
-	return headersAndTrailersToRecord(head, trailers, r.Headers)
+	names := r.Headers
+	if names != nil && rpcProtocolOf(head) != noRPC {
+		names = append(slices.Clip(names), "Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message",
+			"Grpc-Status-Details-Bin", "Connect-Content-Encoding")
+	}
+	return headersAndTrailersToRecord(head, trailers, names)
 }
 
 func withoutSessionHeaders(h http.Header) http.Header {
@@ -50,7 +55,7 @@ func (g *Guard) warnOfSessionsInResponse(q *http.Request, rule *Rule, head, trai
 			case len(lines) == 0: // an outer handler has set it, and sets it on a replay too
 			case canonical == "Set-Cookie", canonical == "Set-Cookie2":
 				g.warnOfUnrecordedSetCookie(q, rule)
-			case rule.Headers == nil && isSessionHeader(name) && !neverRecorded[canonical]:
+			case rule.Headers == nil && isSessionHeader(name) && !isNeverRecorded(canonical):
 				g.warnOfSessionResponseHeader(q, rule, canonical)
 			}
 		}

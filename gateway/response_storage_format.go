@@ -222,6 +222,18 @@ func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
 	return resp, nil
 }
 
+// encodeHandwritten is encodeStoredResponse for a response that a person or a service has written as JSON. It leaves out
+// a body of more than maxBody bytes, and fails if rec has no response.
+func encodeHandwritten(rec *idem.Record, maxBody, limit int64) (v jsontext.Value, status int, err error) {
+	resp, err := parseHandwrittenResponse(rec)
+	if err != nil {
+		return nil, 0, err
+	}
+	keepBody := !resp.omitted && resp.body.length <= maxBody
+	v, _ = encodeStoredResponse(resp.status, resp.headers, resp.body.data, keepBody, limit)
+	return v, resp.status, nil
+}
+
 // defaultStatusForRecord returns the status for an outcome that was recorded without one. For a
 // failure that the gateway recorded, the error code contains it.
 func defaultStatusForRecord(rec *idem.Record) int {

@@ -58,7 +58,7 @@ func SetAction(ctx context.Context, a Action) {
 // has flushed its whole response may work on; its context then outlasts the claim.
 func (run *guardedRequestRun) runHandlerUntilResponse(claimed context.Context) {
 	h := run.handlerCall
-	if !run.recorder.middleware { // the proxy ends with its response
+	if !run.middleware { // the proxy ends with its response
 		run.callHandlerAndRecover(run.buildHandlerRequest(claimed))
 		run.panicValue = h.panicValue
 		return
@@ -74,9 +74,9 @@ func (run *guardedRequestRun) runHandlerUntilResponse(claimed context.Context) {
 	}()
 	select {
 	case <-h.ended:
-	case <-run.recorder.complete:
+	case <-run.recorder.WhenSealed():
 	}
-	if !run.recorder.sealed {
+	if !run.recorder.IsSealed() {
 		run.panicValue = h.panicValue
 	}
 }
@@ -100,7 +100,7 @@ func (run *guardedRequestRun) callHandlerAndRecover(r *http.Request) {
 
 // waitForHandlerToReturn waits for a handler that works on after its response, and passes on its panic.
 func (run *guardedRequestRun) waitForHandlerToReturn(w http.ResponseWriter) {
-	if !run.recorder.sealed {
+	if !run.recorder.IsSealed() {
 		return
 	}
 	_ = http.NewResponseController(w).Flush()
@@ -112,12 +112,12 @@ func (run *guardedRequestRun) waitForHandlerToReturn(w http.ResponseWriter) {
 // buildHandlerRequest returns the request for the next handler, with its body and its own context.
 func (run *guardedRequestRun) buildHandlerRequest(ctx context.Context) *http.Request {
 	ctx = context.WithValue(context.WithValue(ctx, ruleContextKey{}, run.rule), handlerCallContextKey{}, run.handlerCall)
-	if !run.recorder.middleware {
+	if !run.middleware {
 		ctx = upstream.WithGuardedCall(ctx, run.upstreamCall)
 	}
 
 	r := run.requestWithRecordedPathSpelling().WithContext(ctx)
-	if run.recorder.middleware {
+	if run.middleware {
 		r.Header = run.in.HTTP.Header.Clone()
 	} else {
 		r.Header = maps.Clone(run.in.HTTP.Header) // the proxy copies the values itself

@@ -9,11 +9,10 @@ import (
 	"strings"
 )
 
-// guardHeader lets two guards in a row find out that they claim the same record. The
+// The header Onced-Guard lets two guards in a row find out that they claim the same record. The
 // outer one sends a mark. The inner one echoes it if that record is in flight, and has
 // then run nothing. Status and code alone cannot say so, because a handler may relay
 // another service's refusal after its own effect.
-const guardHeader = "Onced-Guard"
 
 // newGuardHeaderValue returns a random value that also names a record.
 func newGuardHeaderValue(namespace, key string) string {
@@ -44,6 +43,6 @@ func (c *claim) outerGuardHeaderValue(keys ...string) string {
 // isBlockedByInnerGuard reports whether the response is the refusal of an inner guard that has
 // met this guard's claim. The echo alone is not enough: a service may mirror all headers.
 func (run *guardedRequestRun) isBlockedByInnerGuard() bool {
-	return run.recorder.echoedMark == run.handlerCall.mark && run.recorder.status == http.StatusConflict &&
+	return run.recorder.EchoedMark() == run.handlerCall.mark && run.recorder.status == http.StatusConflict &&
 		strings.HasPrefix(run.recorder.sent.Get("Content-Type"), "application/problem+json")
 }

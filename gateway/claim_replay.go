@@ -1,0 +1,21 @@
+package gateway
+
+import (
+	"strings"
+
+	"github.com/onced/onced/idem"
+)
+
+// responseForReplay returns the response in a settled record, for the caller of this claim.
+func (c *claim) responseForReplay(rec *idem.Record) (*replayableResponse, error) {
+	resp, err := responseFromRecord(rec)
+	if err != nil {
+		return nil, err
+	}
+	for i, h := range resp.headers {
+		if strings.EqualFold(h[0], "Location") {
+			resp.headers[i][1] = c.g.rules.Load().upstreamURLToGatewayPath(h[1], c.in.HTTP, c.rule)
+		}
+	}
+	return resp, nil
+}
