@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/idem"
 )
 
@@ -196,7 +197,7 @@ func (r *Rule) readCallerFromHeader(q *http.Request, name string) (string, *idem
 	case len(lines) == 0:
 		return "", newUnknownCallerError("the header " + name + ", which identifies the caller, is missing")
 	}
-	if slices.Contains(parseConnectionHeader(q.Header), name) {
+	if slices.Contains(recording.ParseConnectionHeader(q.Header), name) {
 		return "", newUnknownCallerError("the Connection header names " + name + ", which must reach the upstream")
 	}
 	for other := range q.Header {

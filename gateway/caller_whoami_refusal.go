@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/recording"
 )
 
 // whoamiRefusal is what a caller gets of the response with which the service has refused to identify
@@ -53,7 +55,7 @@ func (r *whoamiRefusal) copyRetryHeaders(to http.Header) {
 // and CORS headers were meant for another request.
 func (r *whoamiRefusal) writeResponse(w http.ResponseWriter) {
 	h := w.Header()
-	if !hasContentEncoding(h) {
+	if !recording.HasContentEncoding(h) {
 		h.Set("Content-Length", strconv.Itoa(len(r.body)))
 		if coding := r.header["Content-Encoding"]; coding != nil {
 			h["Content-Encoding"] = coding

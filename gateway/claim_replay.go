@@ -3,18 +3,19 @@ package gateway
 import (
 	"strings"
 
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/idem"
 )
 
 // responseForReplay returns the response in a settled record, for the caller of this claim.
-func (c *claim) responseForReplay(rec *idem.Record) (*replayableResponse, error) {
-	resp, err := responseFromRecord(rec)
+func (c *claim) responseForReplay(rec *idem.Record) (*recording.Response, error) {
+	resp, err := recording.Decode(rec)
 	if err != nil {
 		return nil, err
 	}
-	for i, h := range resp.headers {
+	for i, h := range resp.Headers {
 		if strings.EqualFold(h[0], "Location") {
-			resp.headers[i][1] = c.g.rules.Load().upstreamURLToGatewayPath(h[1], c.in.HTTP, c.rule)
+			resp.Headers[i][1] = c.g.rules.Load().upstreamURLToGatewayPath(h[1], c.in.HTTP, c.rule)
 		}
 	}
 	return resp, nil

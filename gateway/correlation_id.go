@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/idem"
 )
 
@@ -17,13 +18,13 @@ const requestIDHeader = "X-Request-Id"
 // assignCorrelationID chooses the correlation id of a request, and puts it into the response. rule may be nil.
 func assignCorrelationID(w http.ResponseWriter, q *http.Request, rule *Rule) string {
 	id := correlationIDFromHeaders(q, rule.isKeyOrCallerHeader)
-	w.Header().Set(correlationHeader, id)
+	w.Header().Set(recording.CorrelationHeader, id)
 	return id
 }
 
 // correlationIDFromHeaders returns the id that a request has in a header that is not private, or a new one.
 func correlationIDFromHeaders(q *http.Request, private func(header string) bool) string {
-	for _, name := range [...]string{correlationHeader, requestIDHeader} {
+	for _, name := range [...]string{recording.CorrelationHeader, requestIDHeader} {
 		if lines := q.Header[name]; len(lines) == 1 && idem.CheckCorrelationID(lines[0]) == nil && !private(name) {
 			return lines[0]
 		}
@@ -44,13 +45,13 @@ func (c Caller) usesHeader(header string) bool { return c.Kind == CallerHeader &
 
 // withCorrelationHeader returns a request that passes unguarded, as the service gets it.
 func withCorrelationHeader(q *http.Request, rule *Rule, id string) *http.Request {
-	if slices.Equal(q.Header[correlationHeader], []string{id}) || rule.isKeyOrCallerHeader(correlationHeader) {
+	if slices.Equal(q.Header[recording.CorrelationHeader], []string{id}) || rule.isKeyOrCallerHeader(recording.CorrelationHeader) {
 		return q
 	}
 	q = q.WithContext(q.Context()) // a copy: in a middleware the request belongs to the caller
 	header := make(http.Header, len(q.Header)+1)
 	maps.Copy(header, q.Header)
-	header.Set(correlationHeader, id)
+	header.Set(recording.CorrelationHeader, id)
 	q.Header = header
 	return q
 }
@@ -61,8 +62,8 @@ func (c *claim) keepCallerOutOfCorrelationID(names []callerScopedKey) {
 	isCaller := func(id string) bool {
 		return slices.ContainsFunc(names, func(n callerScopedKey) bool { return n.identity != "" && n.identity == id })
 	}
-	c.keepsCorrelationHeader = c.rule.isKeyOrCallerHeader(correlationHeader) ||
-		slices.ContainsFunc(names, func(n callerScopedKey) bool { return n.callerRule.usesHeader(correlationHeader) })
+	c.keepsCorrelationHeader = c.rule.isKeyOrCallerHeader(recording.CorrelationHeader) ||
+		slices.ContainsFunc(names, func(n callerScopedKey) bool { return n.callerRule.usesHeader(recording.CorrelationHeader) })
 	if isCaller(c.call.CorrelationID) {
 		c.call.CorrelationID = correlationIDFromHeaders(c.in.HTTP, func(header string) bool {
 			return c.rule.isKeyOrCallerHeader(header) || isCaller(c.in.HTTP.Header.Get(header))

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/onced/onced/gateway/internal/payload"
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/idem"
 )
 
@@ -18,7 +19,7 @@ import (
 // that was digested, or one without its key.
 var protectedHeaders = map[string]bool{
 	"Authorization": true, "Content-Encoding": true, "Content-Length": true, "Content-Type": true, "Cookie": true,
-	"Host": true, "Idempotent-Replayed": true, "Transfer-Encoding": true, correlationHeader: true,
+	"Host": true, "Idempotent-Replayed": true, "Transfer-Encoding": true, recording.CorrelationHeader: true,
 }
 
 // rejectAmbiguousHeaders refuses a request that the upstream could read differently from the
@@ -35,7 +36,7 @@ func (r *Rule) rejectAmbiguousHeaders(q *http.Request) *idem.Error {
 		}
 	}
 
-	for _, t := range parseConnectionHeader(q.Header) {
+	for _, t := range recording.ParseConnectionHeader(q.Header) {
 		if protectedHeaders[t] || r.isCredentialHeaderOrCookie("header", t) || r.isAccountHeader(t) ||
 			slices.Contains(payload.MethodOverrideHeaders, t) ||
 			slices.Contains(keys, t) || t == "Idempotency-Key" || strings.HasPrefix(t, "Onced-") {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/onced/onced/gateway/internal/recording"
 )
 
 // headerNameMatcher recognises headers and cookies by words in their names. Services use thousands
@@ -59,7 +61,7 @@ var (
 
 // commonHeaders are names that nearly every request has, and that need no search.
 var commonHeaders = []string{
-	"Accept", "Accept-Encoding", "Content-Length", "Content-Type", "Idempotency-Key", "User-Agent", correlationHeader,
+	"Accept", "Accept-Encoding", "Content-Length", "Content-Type", "Idempotency-Key", "User-Agent", recording.CorrelationHeader,
 }
 
 // matches reports whether a name contains one of the words, however it is written.

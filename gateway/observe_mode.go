@@ -17,6 +17,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway/internal/payload"
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/idem"
 )
@@ -88,12 +89,12 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 	}
 
 	o.r = r.Clone(context.WithoutCancel(r.Context()))
-	o.correlation = w.Header().Get(correlationHeader)
+	o.correlation = w.Header().Get(recording.CorrelationHeader)
 	o.r.Body = http.NoBody // the service reads the real body
 	o.response = &responseTap{ResponseWriter: w}
 	outer := w.Header().Clone()
 	if rule.outcomeDependsOnResponseBody(r) {
-		o.response.maxBody = maxInspectedBody
+		o.response.MaxBody = maxInspectedBody
 	}
 
 	r = r.WithContext(context.WithValue(ctx, observedRequestContextKey{}, o))
@@ -114,13 +115,13 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 	o.panicked = true
 	defer func() {
 		o.ev.Duration = time.Since(began)
-		o.ev.Upstream, o.ev.Status = o.ev.Duration, o.response.status
-		o.trailers = extractTrailers(o.response.sent, w.Header())
-		head := o.response.sent
+		o.ev.Upstream, o.ev.Status = o.ev.Duration, o.response.Status
+		o.trailers = recording.ExtractTrailers(o.response.Sent, w.Header())
+		head := o.response.Sent
 		if head == nil { // the handler has written nothing
 			head = w.Header().Clone()
 		}
-		o.head = withoutOuterHandlerHeaders(head, outer)
+		o.head = recording.WithoutOuterHandlerHeaders(head, outer)
 		close(o.ended)
 		claim()
 	}()
@@ -226,14 +227,14 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 	switch {
 	case upstream.IsUnsent(o.failed):
 		f.end = notSent
-	case o.failed != nil, o.panicked, o.response.isTruncated():
+	case o.failed != nil, o.panicked, o.response.IsTruncated():
 		f.end = noResponse
 	default:
-		if o.response.status == 0 {
-			o.response.status = http.StatusOK
+		if o.response.Status == 0 {
+			o.response.Status = http.StatusOK
 		}
-		o.response.sent = o.head
-		f = o.rule.gatherResponseFacts(o.r, o.arrived, &o.response.capturedResponse, o.trailers)
+		o.response.Sent = o.head
+		f = o.rule.gatherResponseFacts(o.r, o.arrived, &o.response.Captured, o.trailers)
 		if o.rule.ActionHeader {
 			f.named, f.whyNoneNamed = readActionHeader(o.head, o.trailers)
 		}
@@ -250,14 +251,14 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 		o.g.warnOfSessionsInResponse(o.r, o.rule, o.head, o.trailers)
 	}
 
-	err := fmt.Errorf("the response was %d", o.response.status)
+	err := fmt.Errorf("the response was %d", o.response.Status)
 	switch d.action {
 	case Commit:
 		return nil, nil
 	case Release:
 		return nil, d.wrapAsReleaseError(err)
 	case Fail:
-		return nil, client.Failed(fmt.Sprintf("http_%d", o.response.status), err)
+		return nil, client.Failed(fmt.Sprintf("http_%d", o.response.Status), err)
 	}
 	return nil, client.Failed(inDoubtCode, err)
 }
@@ -337,24 +338,24 @@ func (t *requestBodyTap) Read(p []byte) (int, error) {
 // responseTap records a response while it is written.
 type responseTap struct {
 	http.ResponseWriter
-	capturedResponse
+	recording.Captured
 }
 
 // WriteHeader implements http.ResponseWriter.
 func (t *responseTap) WriteHeader(status int) {
-	if t.status == 0 && (status >= 200 || status == http.StatusSwitchingProtocols) {
-		t.status, t.sent = status, t.Header().Clone()
+	if t.Status == 0 && (status >= 200 || status == http.StatusSwitchingProtocols) {
+		t.Status, t.Sent = status, t.Header().Clone()
 	}
 	t.ResponseWriter.WriteHeader(status)
 }
 
 // Write implements http.ResponseWriter.
 func (t *responseTap) Write(b []byte) (int, error) {
-	if t.status == 0 {
-		t.status, t.sent = http.StatusOK, t.Header().Clone()
+	if t.Status == 0 {
+		t.Status, t.Sent = http.StatusOK, t.Header().Clone()
 	}
 	n, err := t.ResponseWriter.Write(b)
-	t.appendBody(b[:n])
+	t.AppendBody(b[:n])
 	return n, err
 }
 

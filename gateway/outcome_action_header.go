@@ -6,12 +6,14 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/recording"
 )
 
 // On a rule with ActionHeader, the service names the outcome in a header of its response. Any response
 // that names none leaves the key uncertain, and nothing but an operator may free that key.
 
-// namedAction is what the actionHeader of a response asks for.
+// namedAction is what the recording.ActionHeader of a response asks for.
 type namedAction struct {
 	action  Action // 0: the response names no valid action
 	unbound bool   // with Release: the next request with the key may be a different one
@@ -42,7 +44,7 @@ func (r *Rule) validateActionHeader() error {
 	if conflicts == nil {
 		return nil
 	}
-	return errors.New("action-header: only the header " + actionHeader + " or an operator may settle this route's keys, " +
+	return errors.New("action-header: only the header " + recording.ActionHeader + " or an operator may settle this route's keys, " +
 		"so remove " + strings.Join(conflicts, " and ") + ". To clear what the route inherits from above the routes, " +
 		"a flag or a variable, write in the route: " + strings.Join(remedies, " and "))
 }
@@ -52,20 +54,20 @@ func (r *Rule) validateActionHeader() error {
 func readActionHeader(head, trailers http.Header) (named namedAction, whyNone string) {
 	values := actionHeaderValues(head)
 	if values == nil && head["Idempotent-Replayed"] != nil {
-		return named, "it has no header " + actionHeader + ", which a second guard may have stripped"
+		return named, "it has no header " + recording.ActionHeader + ", which a second guard may have stripped"
 	}
 	if values == nil {
-		return named, "it has no header " + actionHeader
+		return named, "it has no header " + recording.ActionHeader
 	}
 
 	values = slices.Compact(append(values, actionHeaderValues(trailers)...))
 	switch {
 	case len(values) > 1:
-		return named, fmt.Sprintf("its header %s has different values, %+.24q and %+.24q", actionHeader, values[0], values[1])
+		return named, fmt.Sprintf("its header %s has different values, %+.24q and %+.24q", recording.ActionHeader, values[0], values[1])
 	case values[0] == "unbound":
 		return namedAction{action: Release, unbound: true}, ""
 	case named.action.UnmarshalText([]byte(values[0])) != nil:
-		return named, fmt.Sprintf("its header %s is %+.24q, and not commit, fail, release, uncertain or unbound", actionHeader, values[0])
+		return named, fmt.Sprintf("its header %s is %+.24q, and not commit, fail, release, uncertain or unbound", recording.ActionHeader, values[0])
 	}
 	return named, ""
 }
@@ -73,16 +75,16 @@ func readActionHeader(head, trailers http.Header) (named namedAction, whyNone st
 // warnIfActionHeaderIsIgnored logs once for each rule that its service names outcomes in vain. The header is
 // stripped, so nothing else would show a setting that was forgotten.
 func (g *Guard) warnIfActionHeaderIsIgnored(r *Rule, head http.Header) {
-	if !r.ActionHeader && head[actionHeader] != nil {
-		g.warnOnce(r, "the service sends "+actionHeader+", but this route ignores that header, and settles each key by its status",
+	if !r.ActionHeader && head[recording.ActionHeader] != nil {
+		g.warnOnce(r, "the service sends "+recording.ActionHeader+", but this route ignores that header, and settles each key by its status",
 			"next", "if the service names every outcome of this route, set action-header = true (Rule.ActionHeader in Go)")
 	}
 }
 
-// actionHeaderValues returns all values of the actionHeader. Servers may join the lines of a header with commas.
+// actionHeaderValues returns all values of the recording.ActionHeader. Servers may join the lines of a header with commas.
 func actionHeaderValues(h http.Header) (values []string) {
 	for name, lines := range h {
-		if !strings.EqualFold(name, actionHeader) {
+		if !strings.EqualFold(name, recording.ActionHeader) {
 			continue
 		}
 		for _, line := range lines {
@@ -94,16 +96,16 @@ func actionHeaderValues(h http.Header) (values []string) {
 	return values
 }
 
-// deleteActionHeader deletes the actionHeader in every spelling, and also as a trailer.
+// deleteActionHeader deletes the recording.ActionHeader in every spelling, and also as a trailer.
 func deleteActionHeader(h http.Header) {
 	for name := range h {
-		if len(name) >= len(actionHeader) && isSameHeaderName(strings.TrimPrefix(name, http.TrailerPrefix), actionHeader) {
+		if len(name) >= len(recording.ActionHeader) && isSameHeaderName(strings.TrimPrefix(name, http.TrailerPrefix), recording.ActionHeader) {
 			delete(h, name)
 		}
 	}
 }
 
-// actionHeaderStripper keeps the actionHeader from the caller, who could be another service that passes on
+// actionHeaderStripper keeps the recording.ActionHeader from the caller, who could be another service that passes on
 // its headers. net/http reads the trailers after the handler has returned, so defer deleteActionHeader too.
 type actionHeaderStripper struct{ http.ResponseWriter }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/gateway/internal/payload"
+	"github.com/onced/onced/gateway/internal/recording"
 )
 
 // gRPC, gRPC-Web and Connect's streams respond with HTTP 200, and put their real status
@@ -71,8 +72,8 @@ var rpcCodes = []rpcCode{
 }
 
 // gatherResponseFacts returns the facts of a response with HTTP status 200.
-func (p rpcProtocol) gatherResponseFacts(response *capturedResponse, trailers http.Header) attemptFacts {
-	status, messages := cmp.Or(trailers.Get("Grpc-Status"), response.sent.Get("Grpc-Status")), response.size > 0
+func (p rpcProtocol) gatherResponseFacts(response *recording.Captured, trailers http.Header) attemptFacts {
+	status, messages := cmp.Or(trailers.Get("Grpc-Status"), response.Sent.Get("Grpc-Status")), response.Size > 0
 	if p != nativeGRPC && messages {
 		var inBody string
 		inBody, messages = p.readStatusFromFrames(response)
@@ -93,10 +94,10 @@ func (p rpcProtocol) gatherResponseFacts(response *capturedResponse, trailers ht
 // isConnectRPCInconclusive reports whether the response to a unary call of Connect, which has its code
 // in the HTTP status, is canceled or resource_exhausted. A StatusRule for exactly that status
 // overrides this.
-func (r *Rule) isConnectRPCInconclusive(q *http.Request, response *capturedResponse) bool {
-	status := response.status
+func (r *Rule) isConnectRPCInconclusive(q *http.Request, response *recording.Captured) bool {
+	status := response.Status
 	return (status == http.StatusTooManyRequests || status == 499) && len(q.Header["Connect-Protocol-Version"]) > 0 &&
-		strings.HasPrefix(response.sent.Get("Content-Type"), "application/json") &&
+		strings.HasPrefix(response.Sent.Get("Content-Type"), "application/json") &&
 		!slices.ContainsFunc(r.Statuses, func(s StatusRule) bool { return s.Status == status })
 }
 
@@ -109,9 +110,9 @@ const (
 
 // readStatusFromFrames returns the status in the last frame of a body, or "", and whether a message
 // may have come before it.
-func (p rpcProtocol) readStatusFromFrames(response *capturedResponse) (status string, messages bool) {
-	body, err := payload.Decompress(response.KeptBody(), response.sent["Content-Encoding"], maxInspectedBody)
-	if err != nil || !response.hasWholeBody() {
+func (p rpcProtocol) readStatusFromFrames(response *recording.Captured) (status string, messages bool) {
+	body, err := payload.Decompress(response.KeptBody(), response.Sent["Content-Encoding"], maxInspectedBody)
+	if err != nil || !response.HasWholeBody() {
 		return "", true
 	}
 	if p == grpcWebText {
@@ -130,7 +131,7 @@ func (p rpcProtocol) readStatusFromFrames(response *capturedResponse) (status st
 		}
 
 		if flags&frameCompressed != 0 {
-			coding := cmp.Or(response.sent.Get("Grpc-Encoding"), response.sent.Get("Connect-Content-Encoding"))
+			coding := cmp.Or(response.Sent.Get("Grpc-Encoding"), response.Sent.Get("Connect-Content-Encoding"))
 			if frame, err = payload.Decompress(frame, []string{coding}, maxInspectedBody); err != nil {
 				break
 			}

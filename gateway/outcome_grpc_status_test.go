@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/gateway/internal/recording"
 )
 
 func encodeRPCFrame(flags byte, text string) string {
@@ -17,8 +19,8 @@ func encodeRPCFrame(flags byte, text string) string {
 }
 
 func attemptFactsFromRPCBody(p rpcProtocol, body string) attemptFacts {
-	response := &capturedResponse{status: 200, sent: http.Header{}, maxBody: 1000}
-	response.appendBody([]byte(body))
+	response := &recording.Captured{Status: 200, Sent: http.Header{}, MaxBody: 1000}
+	response.AppendBody([]byte(body))
 	f := p.gatherResponseFacts(response, nil)
 	f.ownRefusal = f.status == 401
 	return f
@@ -113,9 +115,9 @@ func TestRPC_HeadersSayWhereTheStatusIs(t *testing.T) {
 		{"a compressed frame", connect, headerOf("Connect-Content-Encoding", "gzip"), nil, encodeRPCFrame(3, compress("{}")), Commit},
 		{"an error", connect, headerOf(), nil, encodeRPCFrame(2, `{"error":{"code":"internal"}}`), Uncertain},
 	} {
-		rule, response := new(Rule), &capturedResponse{status: 200, sent: c.head.Clone(), maxBody: 1000}
-		response.sent.Set("Content-Type", c.media)
-		response.appendBody([]byte(c.body))
+		rule, response := new(Rule), &recording.Captured{Status: 200, Sent: c.head.Clone(), MaxBody: 1000}
+		response.Sent.Set("Content-Type", c.media)
+		response.AppendBody([]byte(c.body))
 
 		facts := rule.gatherResponseFacts(requestWithExpiredJWT(), time.Now(), response, c.trailers)
 		if got := rule.decideSettlement(facts).action; got != c.want {
@@ -133,7 +135,7 @@ func requestWithExpiredJWT() *http.Request {
 func TestRPC_NoHeaderIsASignOfARefusal(t *testing.T) {
 	for code, q := range map[string]*http.Request{"16": httptest.NewRequest("POST", "/pay", nil), "7": requestWithExpiredJWT()} {
 		head := headerOf("Content-Type", "application/grpc", "Grpc-Status", code, "WWW-Authenticate", "Bearer")
-		facts := new(Rule).gatherResponseFacts(q, time.Now(), &capturedResponse{status: 200, sent: head}, nil)
+		facts := new(Rule).gatherResponseFacts(q, time.Now(), &recording.Captured{Status: 200, Sent: head}, nil)
 		if got := new(Rule).decideSettlement(facts); got != (settleDecision{action: Uncertain, unbound: true, bareRefusal: true}) {
 			t.Errorf("decision for the gRPC status %s = %+v, want a bare refusal", code, got)
 		}
@@ -166,7 +168,7 @@ func TestRPC_HTTPErrorDecidesUnlessItMayFollowTheEffect(t *testing.T) {
 		rule, q := &Rule{Statuses: c.rules}, httptest.NewRequest("POST", "/pay", nil)
 		q.Header = c.request
 
-		facts := rule.gatherResponseFacts(q, time.Now(), &capturedResponse{status: c.status, sent: headerOf("Content-Type", c.media, "Retry-After", "1", "WWW-Authenticate", "Bearer")}, nil)
+		facts := rule.gatherResponseFacts(q, time.Now(), &recording.Captured{Status: c.status, Sent: headerOf("Content-Type", c.media, "Retry-After", "1", "WWW-Authenticate", "Bearer")}, nil)
 		if got := rule.decideSettlement(facts).action; got != c.want {
 			t.Errorf("%d as %s to a request with %v, under the rules %v: action = %v, want %v",
 				c.status, c.media, c.request, c.rules, got, c.want)
@@ -203,7 +205,7 @@ func TestRPC_RecordKeepsTheStatusAndTheTrailers(t *testing.T) {
 	} {
 		before := fmt.Sprint(c.head)
 		rule := &Rule{Headers: c.listed}
-		if got := fmt.Sprint(rule.selectHeadersToRecord(c.head, extractTrailers(c.head, c.final))); got != c.want {
+		if got := fmt.Sprint(rule.selectHeadersToRecord(c.head, recording.ExtractTrailers(c.head, c.final))); got != c.want {
 			t.Errorf("%s: recorded headers = %s, want %s", c.name, got, c.want)
 		}
 		if after := fmt.Sprint(c.head); after != before {

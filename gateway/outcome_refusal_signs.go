@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/internal/barerefusal"
 )
 
@@ -31,7 +32,7 @@ func signHeaderForStatus(status int) string {
 
 // hasSignOfOwnRefusal reports whether the service itself has refused q, which came in at the time arrived. A
 // response that the service replays has no sign, because it is about an earlier request.
-func (f attemptFacts) hasSignOfOwnRefusal(q *http.Request, arrived time.Time, response *capturedResponse) bool {
+func (f attemptFacts) hasSignOfOwnRefusal(q *http.Request, arrived time.Time, response *recording.Captured) bool {
 	name := signHeaderForStatus(f.status)
 	switch {
 	case name == "", f.replayed:
@@ -39,7 +40,7 @@ func (f attemptFacts) hasSignOfOwnRefusal(q *http.Request, arrived time.Time, re
 	case f.status == http.StatusUnauthorized && hasExpiredJWT(q.Header, arrived):
 		return true
 	}
-	return !f.rpcStatus && (hasHeaderWithValue(response.sent, name) || hasHeaderWithValue(response.hopByHop, name))
+	return !f.rpcStatus && (hasHeaderWithValue(response.Sent, name) || hasHeaderWithValue(response.HopByHop, name))
 }
 
 // hasHeaderWithValue finds every spelling of the name, because a handler may write to the map directly.
@@ -60,9 +61,9 @@ func keepProxyChallenge(req *http.Request, res *http.Response) {
 	}
 	challenge := http.Header{"Proxy-Authenticate": res.Header["Proxy-Authenticate"]}
 	if o := observedRequestFromContext(req.Context()); o != nil {
-		o.response.hopByHop = challenge
+		o.response.HopByHop = challenge
 	} else if h := handlerCallFromContext(req.Context()); h != nil {
-		h.response.hopByHop = challenge
+		h.response.HopByHop = challenge
 	}
 }
 

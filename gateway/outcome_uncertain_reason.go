@@ -9,6 +9,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/gateway/internal/upstream"
 )
 
@@ -47,14 +48,14 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 	case f.end == noResponse:
 		return fmt.Sprintf("no complete response: %T", run.upstreamCall.Failed)
 	case f.end == truncated:
-		return fmt.Sprintf("the response with status %d ended before its Content-Length", run.recorder.status)
+		return fmt.Sprintf("the response with status %d ended before its Content-Length", run.recorder.Status)
 	}
 
-	reason := fmt.Sprintf("the response had status %d", run.recorder.status)
+	reason := fmt.Sprintf("the response had status %d", run.recorder.Status)
 	switch {
 	case run.rule.ActionHeader && f.chosen == 0:
 		reason += ", and " + f.whyOutcomeIsUnclear()
-	case f.status != 0 && f.status != run.recorder.status:
+	case f.status != 0 && f.status != run.recorder.Status:
 		reason += fmt.Sprintf(", with an RPC status that stands for %d", f.status)
 	case f.inconclusive:
 		reason += ", without a conclusive RPC status"
@@ -77,7 +78,7 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 // whyOutcomeIsUnclear says what keeps a complete response from naming an outcome, or "".
 func (f attemptFacts) whyOutcomeIsUnclear() string {
 	if f.named.action == Uncertain {
-		return "its header " + actionHeader + " is uncertain"
+		return "its header " + recording.ActionHeader + " is uncertain"
 	}
 	return cmp.Or(f.whyNoneNamed, f.unrecognised)
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/timeouts"
 )
@@ -249,7 +250,7 @@ func (r *Rule) askServiceAboutUncertainKey(
 		return found, nil
 	}
 	written := &idem.Record{Status: found.Verdict, Response: found.Response}
-	stored, status, err := encodeHandwritten(written, r.maxRecordedBody(limit), limit)
+	stored, status, err := recording.EncodeHandwritten(written, r.maxRecordedBody(limit), limit)
 	if err != nil { // the response was null
 		found.Response = nil
 		return found, nil

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/gateway/internal/upstream"
 )
 
@@ -66,7 +67,7 @@ func (s *proxyShutdownState) closeStreamOnShutdown(res *http.Response) {
 		return
 	}
 	grace := streamGrace
-	if isStreamingContentType(res.Header) && upstream.IsSafeMethod(res.Request.Method) {
+	if recording.IsStreamingContentType(res.Header) && upstream.IsSafeMethod(res.Request.Method) {
 		grace = 0 // its client connects again
 	}
 	ctx, body := res.Request.Context(), res.Body

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/onced/onced/gateway/internal/recording"
 )
 
 // A response may open a session, with a cookie or with a header. A record must not hand that
@@ -37,7 +39,7 @@ func (r *Rule) selectHeadersToRecord(head, trailers http.Header) [][2]string {
 		names = append(slices.Clip(names), "Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message",
 			"Grpc-Status-Details-Bin", "Connect-Content-Encoding")
 	}
-	return headersAndTrailersToRecord(head, trailers, names)
+	return recording.SelectHeaders(head, trailers, names)
 }
 
 func withoutSessionHeaders(h http.Header) http.Header {
@@ -55,7 +57,7 @@ func (g *Guard) warnOfSessionsInResponse(q *http.Request, rule *Rule, head, trai
 			case len(lines) == 0: // an outer handler has set it, and sets it on a replay too
 			case canonical == "Set-Cookie", canonical == "Set-Cookie2":
 				g.warnOfUnrecordedSetCookie(q, rule)
-			case rule.Headers == nil && isSessionHeader(name) && !isNeverRecorded(canonical):
+			case rule.Headers == nil && isSessionHeader(name) && !recording.IsNeverRecorded(canonical):
 				g.warnOfSessionResponseHeader(q, rule, canonical)
 			}
 		}

@@ -10,16 +10,17 @@ import (
 	"sync/atomic"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/gateway/internal/upstream"
 )
 
 // handlerCall is one call of a guarded handler.
 type handlerCall struct {
 	attempt    client.Attempt
-	mark       string       // see guardHeader
+	mark       string       // see recording.GuardHeader
 	action     atomic.Int64 // set by SetAction
 	returned   atomic.Bool  // the handler has returned or panicked
-	response   *capturedResponse
+	response   *recording.Captured
 	ended      chan struct{}
 	panicValue any // the value that the handler panicked with; valid once ended is closed
 }
@@ -92,7 +93,7 @@ func (run *guardedRequestRun) callHandlerAndRecover(r *http.Request) {
 			}
 		}
 	}()
-	defer run.recorder.cancelDelayedFlush()
+	defer run.recorder.CancelDelayedFlush()
 	defer h.returned.Store(true)
 	run.next.ServeHTTP(run.recorder, r)
 	h.panicValue = nil
@@ -127,12 +128,12 @@ func (run *guardedRequestRun) buildHandlerRequest(ctx context.Context) *http.Req
 	for _, name := range []string{"Expect", "Upgrade", "Http2-Settings", "Trailer"} {
 		delete(r.Header, name)
 	}
-	delete(r.Header, guardHeader)
+	delete(r.Header, recording.GuardHeader)
 	if run.rule.ActionHeader { // a service that mirrors headers would let the caller name the outcome
 		deleteActionHeader(r.Header)
 	}
 	if !run.keepsCorrelationHeader {
-		r.Header.Set(correlationHeader, run.call.CorrelationID)
+		r.Header.Set(recording.CorrelationHeader, run.call.CorrelationID)
 	}
 	run.rule.setEffectIDHeaders(r.Header, &run.handlerCall.attempt)
 	injectTraceHeaders(ctx, r.Header)

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/gateway/internal/recording"
 )
 
 // The header Onced-Guard lets two guards in a row find out that they claim the same record. The
@@ -29,7 +31,7 @@ func guardHeaderKeyDigest(namespace, key string) string {
 // outerGuardHeaderValue returns the mark of a guard before this one that holds one of the keys, or
 // "". A middleware passes its mark in the context, where its handler does not see it.
 func (c *claim) outerGuardHeaderValue(keys ...string) string {
-	mark := c.in.HTTP.Header.Get(guardHeader)
+	mark := c.in.HTTP.Header.Get(recording.GuardHeader)
 	if outer := handlerCallFromContext(c.in.HTTP.Context()); outer != nil {
 		mark = outer.mark
 	}
@@ -43,6 +45,6 @@ func (c *claim) outerGuardHeaderValue(keys ...string) string {
 // isBlockedByInnerGuard reports whether the response is the refusal of an inner guard that has
 // met this guard's claim. The echo alone is not enough: a service may mirror all headers.
 func (run *guardedRequestRun) isBlockedByInnerGuard() bool {
-	return run.recorder.EchoedMark() == run.handlerCall.mark && run.recorder.status == http.StatusConflict &&
-		strings.HasPrefix(run.recorder.sent.Get("Content-Type"), "application/problem+json")
+	return run.recorder.EchoedMark() == run.handlerCall.mark && run.recorder.Status == http.StatusConflict &&
+		strings.HasPrefix(run.recorder.Sent.Get("Content-Type"), "application/problem+json")
 }

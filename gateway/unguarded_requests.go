@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/gateway/internal/pathmatch"
 	"github.com/onced/onced/gateway/internal/payload"
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/idem"
 )
 
@@ -150,7 +151,7 @@ func (g *Guard) passWithoutKey(
 	w http.ResponseWriter, q *http.Request, r *Rule, next http.Handler, in *payload.Request, ev *Event,
 ) {
 	ev.Outcome, ev.Code, ev.Unguarded = "passed", string(idem.CodeKeyMissing), g.warnIfKeyInUnreadHeader(q, r)
-	q = withCorrelationHeader(q, r, w.Header().Get(correlationHeader))
+	q = withCorrelationHeader(q, r, w.Header().Get(recording.CorrelationHeader))
 	q = q.WithContext(context.WithValue(q.Context(), ruleContextKey{}, r))
 	if r.RedriveFor > 0 { // its handler relies on the header
 		q.Header = q.Header.Clone()

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/idem"
 )
 
@@ -35,7 +36,7 @@ func (r *Rule) statusToTriggerWebhookRedelivery(status int, e *idem.Error) int {
 
 // replaceMisleadingWebhookResponse replaces a response of the service that would mislead the sender.
 func (run *guardedRequestRun) replaceMisleadingWebhookResponse(outcome string) {
-	status := run.recorder.status
+	status := run.recorder.Status
 	if run.problem == nil && (status/100 == 2 && outcome != "committed" || status/100 == 3 || status == http.StatusGone) {
 		run.problem = run.logUnacknowledgedWebhook(fmt.Sprintf("the service returned %d, and the key is %s", status, outcome))
 	}
@@ -108,12 +109,12 @@ func (run *guardedRequestRun) acknowledgeWebhook(
 		refuse(0, refusal)
 		return
 	}
-	ev.Outcome, ev.Status = "replayed", resp.status
-	resp.writeReplay(w, run.in.HTTP)
+	ev.Outcome, ev.Status = "replayed", resp.Status
+	resp.Replay(w, run.in.HTTP)
 }
 
 // webhookAckResponse returns the 2xx for a record, or why there is none.
-func (run *guardedRequestRun) webhookAckResponse(rec *idem.Record) (*replayableResponse, *idem.Error) {
+func (run *guardedRequestRun) webhookAckResponse(rec *idem.Record) (*recording.Response, *idem.Error) {
 	switch status := cmp.Or(rec.Verdict, rec.Status); {
 	case status == "pending":
 		return nil, &idem.Error{Code: idem.CodeInFlight, Key: rec.Key, Record: rec}
@@ -122,9 +123,9 @@ func (run *guardedRequestRun) webhookAckResponse(rec *idem.Record) (*replayableR
 	case status == "committed":
 		switch resp, err := run.responseForReplay(rec); {
 		case err != nil:
-		case resp.status/100 == 2:
+		case resp.Status/100 == 2:
 			return resp, nil
-		case resp.status/100 == 3:
+		case resp.Status/100 == 3:
 			return nil, run.logUnacknowledgedWebhook(
 				"the recorded response is a redirect, so the event may not have been handled")
 		}
@@ -132,7 +133,7 @@ func (run *guardedRequestRun) webhookAckResponse(rec *idem.Record) (*replayableR
 	default:
 		return nil, run.logUnacknowledgedWebhook("the event is recorded as " + status + ", and no operator has settled it")
 	}
-	return &replayableResponse{status: http.StatusOK}, nil
+	return &recording.Response{Status: http.StatusOK}, nil
 }
 
 // probeActorPrefix begins the name under which a guard's probe resolves keys.

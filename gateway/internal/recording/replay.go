@@ -1,4 +1,4 @@
-package gateway
+package recording
 
 import (
 	"bufio"
@@ -12,10 +12,10 @@ import (
 	"strings"
 )
 
-// header returns the lines of a header as one list.
-func (resp *replayableResponse) header(name string) string {
+// Header returns the lines of a header as one list.
+func (resp *Response) Header(name string) string {
 	var lines []string
-	for _, h := range resp.headers {
+	for _, h := range resp.Headers {
 		if strings.EqualFold(h[0], name) {
 			lines = append(lines, h[1])
 		}
@@ -24,17 +24,17 @@ func (resp *replayableResponse) header(name string) string {
 }
 
 // trailerNames returns the names of the recorded headers that are sent after the body.
-func (resp *replayableResponse) trailerNames() []string {
-	if names := resp.header("Trailer"); names != "" {
+func (resp *Response) trailerNames() []string {
+	if names := resp.Header("Trailer"); names != "" {
 		return parseHeaderNameList([]string{names})
 	}
 	return nil
 }
 
-// writeReplay sends the response as a replay for q.
-func (resp *replayableResponse) writeReplay(w http.ResponseWriter, q *http.Request) {
+// Replay sends the response as a replay for q.
+func (resp *Response) Replay(w http.ResponseWriter, q *http.Request) {
 	h := w.Header()
-	compressed := hasContentEncoding(h)
+	compressed := HasContentEncoding(h)
 	body, length, decoded := resp.bodyInAcceptedEncoding(q)
 	trailers := resp.trailerNames()
 	if decoded {
@@ -42,7 +42,7 @@ func (resp *replayableResponse) writeReplay(w http.ResponseWriter, q *http.Reque
 	}
 
 	// Which lines are sent depends on the headers of outer handlers, so h changes only afterwards.
-	lines := slices.DeleteFunc(slices.Clone(resp.headers), func(kept [2]string) bool {
+	lines := slices.DeleteFunc(slices.Clone(resp.Headers), func(kept [2]string) bool {
 		name := http.CanonicalHeaderKey(kept[0])
 		return neverRecorded[name] || slices.Contains(trailers, name) || decoded && slices.Contains(encodingHeaders, name) ||
 			strings.HasPrefix(name, "Access-Control-") && h[name] != nil || // made for this caller's origin
@@ -64,18 +64,18 @@ func (resp *replayableResponse) writeReplay(w http.ResponseWriter, q *http.Reque
 		h["Content-Type"] = nil // do not guess it: the original response had none
 	}
 	h.Set("Idempotent-Replayed", "true")
-	if resp.omitted {
+	if resp.Omitted {
 		h.Set("Onced-Response-Omitted", "true")
 	}
 	if len(trailers) > 0 {
 		h.Set("Trailer", strings.Join(trailers, ", "))
-	} else if statusAllowsBody(resp.status) && !compressed {
+	} else if StatusAllowsBody(resp.Status) && !compressed {
 		h.Set("Content-Length", strconv.FormatInt(length, 10))
 	}
 
-	w.WriteHeader(resp.status)
+	w.WriteHeader(resp.Status)
 	_, _ = body.WriteTo(w) // a caller that has disconnected will repeat its request
-	for _, line := range resp.headers {
+	for _, line := range resp.Headers {
 		if name := http.CanonicalHeaderKey(line[0]); slices.Contains(trailers, name) && !neverRecorded[name] {
 			h.Add(name, line[1])
 		}
@@ -89,20 +89,20 @@ var (
 	encodingHeaders = []string{"Content-Encoding", "Content-Digest", "Repr-Digest", "Digest", "Content-Md5"}
 )
 
-// hasContentEncoding reports whether an outer middleware will change the length of the body.
-func hasContentEncoding(outer http.Header) bool { return len(outer["Content-Encoding"]) > 0 }
+// HasContentEncoding reports whether an outer middleware will change the length of the body.
+func HasContentEncoding(outer http.Header) bool { return len(outer["Content-Encoding"]) > 0 }
 
 // bodyInAcceptedEncoding returns the body in an encoding that q accepts. It is decoded twice instead of
 // being kept, because it may grow a thousandfold.
-func (resp *replayableResponse) bodyInAcceptedEncoding(q *http.Request) (body io.WriterTo, length int64, decoded bool) {
-	if isGzip(resp.header("Content-Encoding")) && !acceptsGzip(q.Header) {
+func (resp *Response) bodyInAcceptedEncoding(q *http.Request) (body io.WriterTo, length int64, decoded bool) {
+	if isGzip(resp.Header("Content-Encoding")) && !acceptsGzip(q.Header) {
 		if z, err := gzip.NewReader(resp.body.newReader()); err == nil {
 			if n, err := io.Copy(io.Discard, z); err == nil && z.Reset(resp.body.newReader()) == nil {
 				return bufio.NewReaderSize(z, len(copyBuffer{})), n, true
 			}
 		}
 	}
-	return resp.body, resp.body.length, resp.omitted
+	return resp.body, resp.body.length, resp.Omitted
 }
 
 func isGzip(coding string) bool {

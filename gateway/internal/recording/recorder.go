@@ -1,4 +1,4 @@
-package gateway
+package recording
 
 import (
 	"encoding/json/jsontext"
@@ -17,37 +17,37 @@ const flushDelay = 250 * time.Millisecond
 // minBufferedBody is how many bytes of a body are held back until the key is settled, even if fewer are recorded.
 const minBufferedBody = 64 << 10
 
-// responseRecorder is the http.ResponseWriter of a guarded handler. It captures the response for the
+// Recorder is the http.ResponseWriter of a guarded handler. It captures the response for the
 // record, and holds back its end until the key is settled, so that a caller who has the whole response
 // can rely on it. Each guarded request has one.
 //
 // It begins by buffering, and sends only 1xx responses. It starts streaming if the response is larger than
 // maxBuffered, has the Content-Type of a stream, or goes on for flushDelay after a flush. The end still
 // waits for the settlement: the last byte of a body with a Content-Length, otherwise the end of the
-// chunks. The response to a webhook (withheld) is never streamed. sendRestOfResponse sends what is left.
+// chunks. The response to a webhook (withheld) is never streamed. SendRestOfResponse sends what is left.
 //
 // The handler's goroutine writes to it, and so does the timer of a delayed flush; mu keeps the two apart.
-// The handler is done with it when it has returned (cancelDelayedFlush), or, in a middleware, has flushed
+// The handler is done with it when it has returned (CancelDelayedFlush), or, in a middleware, has flushed
 // a whole response (sealed). Only then do other goroutines use it, without the lock. A handler
 // that works on after sealing may still change header, so nothing else reads that field any more.
 //
 // If the caller disconnects or reads too slowly, it loses the response, but the outcome is still
 // recorded: the handler's writes do not fail for that.
-type responseRecorder struct {
-	capturedResponse
+type Recorder struct {
+	Captured
 	w            http.ResponseWriter
 	maxBuffered  int64         // limit of the bytes that are held back
 	writeTimeout time.Duration // timeout of each write to the caller
-	middleware   bool          // see recorderOptions
-	withheld     bool          // see recorderOptions
+	middleware   bool          // see Options
+	withheld     bool          // see Options
 
 	outer      http.Header // the headers that outer handlers have set
 	header     http.Header
 	head       http.Header // header when the status was written; sent is the handler's part of it
-	echoedMark string      // the response's guardHeader
+	echoedMark string      // the response's GuardHeader
 	ttl        string      // the response's Onced-TTL header
 	streaming  bool        // the status and the body so far have been sent to the caller
-	unsent     storedBody  // the last byte of a body that is otherwise sent, or all of it after shareBodyWith
+	unsent     storedBody  // the last byte of a body that is otherwise sent, or all of it after ShareBodyWith
 	callerGone bool
 
 	mu       sync.Mutex  // keeps Write, Flush and the delayed flush apart
@@ -59,8 +59,8 @@ type responseRecorder struct {
 	complete chan struct{} // closed when sealed is set
 }
 
-// recorderOptions say how much of a response is kept, and how it is sent.
-type recorderOptions struct {
+// Options say how much of a response is kept, and how it is sent.
+type Options struct {
 	MaxRecorded  int64         // how many bytes of a body its record can have; at least so many are held back
 	MaxInspected int64         // how many bytes of a body are needed to decide the outcome
 	WriteTimeout time.Duration // of each write to the caller
@@ -72,17 +72,17 @@ type recorderOptions struct {
 	Withheld bool
 }
 
-// newResponseRecorder returns a recorder for the caller behind w.
-func newResponseRecorder(w http.ResponseWriter, o recorderOptions) *responseRecorder {
+// NewRecorder returns a recorder for the caller behind w.
+func NewRecorder(w http.ResponseWriter, o Options) *Recorder {
 	maxBuffered := max(o.MaxRecorded, minBufferedBody)
-	r := &responseRecorder{
-		w:                w,
-		capturedResponse: capturedResponse{maxBody: max(o.MaxInspected, maxBuffered)},
-		maxBuffered:      maxBuffered,
-		writeTimeout:     o.WriteTimeout,
-		middleware:       o.Middleware,
-		withheld:         o.Withheld,
-		header:           http.Header{},
+	r := &Recorder{
+		w:            w,
+		Captured:     Captured{MaxBody: max(o.MaxInspected, maxBuffered)},
+		maxBuffered:  maxBuffered,
+		writeTimeout: o.WriteTimeout,
+		middleware:   o.Middleware,
+		withheld:     o.Withheld,
+		header:       http.Header{},
 	}
 	if o.Middleware {
 		r.outer, r.header, r.complete = w.Header().Clone(), w.Header().Clone(), make(chan struct{})
@@ -91,31 +91,31 @@ func newResponseRecorder(w http.ResponseWriter, o recorderOptions) *responseReco
 }
 
 // WhenSealed returns a channel that is closed once a middleware's handler has flushed its whole response.
-func (r *responseRecorder) WhenSealed() <-chan struct{} { return r.complete }
+func (r *Recorder) WhenSealed() <-chan struct{} { return r.complete }
 
 // IsSealed reports whether the handler has flushed its whole response. It may still be running.
-func (r *responseRecorder) IsSealed() bool { return r.sealed }
+func (r *Recorder) IsSealed() bool { return r.sealed }
 
 // IsStreaming reports whether the status and the body so far have been sent to the caller.
-func (r *responseRecorder) IsStreaming() bool { return r.streaming }
+func (r *Recorder) IsStreaming() bool { return r.streaming }
 
-// EchoedMark returns the guardHeader of the response, which the caller does not get.
-func (r *responseRecorder) EchoedMark() string { return r.echoedMark }
+// EchoedMark returns the GuardHeader of the response, which the caller does not get.
+func (r *Recorder) EchoedMark() string { return r.echoedMark }
 
-// RequestedTTL returns the ttlHeader of the response, which the caller does not get.
-func (r *responseRecorder) RequestedTTL() string { return r.ttl }
+// RequestedTTL returns the TTLHeader of the response, which the caller does not get.
+func (r *Recorder) RequestedTTL() string { return r.ttl }
 
 // FinalTrailers returns the trailers of the response. A handler that has sealed its response
 // has none, and may still be writing to its headers.
-func (r *responseRecorder) FinalTrailers() http.Header {
+func (r *Recorder) FinalTrailers() http.Header {
 	if r.sealed {
 		return nil
 	}
-	return extractTrailers(r.head, r.header)
+	return ExtractTrailers(r.head, r.header)
 }
 
 // SuggestRetryAfter adds Retry-After to a response whose handler has written its status without that header.
-func (r *responseRecorder) SuggestRetryAfter(pause time.Duration) {
+func (r *Recorder) SuggestRetryAfter(pause time.Duration) {
 	if r.head != nil && r.head.Get("Retry-After") == "" {
 		r.head.Set("Retry-After", strconv.Itoa(int(pause.Seconds())))
 	}
@@ -123,22 +123,22 @@ func (r *responseRecorder) SuggestRetryAfter(pause time.Duration) {
 
 // SetWriteDeadline is for http.ResponseController. There is no Unwrap, because a handler
 // could use it to bypass the recorder.
-func (r *responseRecorder) SetWriteDeadline(t time.Time) error {
+func (r *Recorder) SetWriteDeadline(t time.Time) error {
 	return http.NewResponseController(r.w).SetWriteDeadline(t)
 }
 
 // SetReadDeadline is for http.ResponseController. The body has been read already.
-func (r *responseRecorder) SetReadDeadline(time.Time) error { return nil }
+func (r *Recorder) SetReadDeadline(time.Time) error { return nil }
 
 // EnableFullDuplex is for http.ResponseController. The body can be read at any time.
-func (r *responseRecorder) EnableFullDuplex() error { return nil }
+func (r *Recorder) EnableFullDuplex() error { return nil }
 
 // Header returns the handler's headers. They are sent with the status.
-func (r *responseRecorder) Header() http.Header { return r.header }
+func (r *Recorder) Header() http.Header { return r.header }
 
 // WriteHeader stores the status. Informational responses are sent at once.
-func (r *responseRecorder) WriteHeader(status int) {
-	if r.status != 0 {
+func (r *Recorder) WriteHeader(status int) {
+	if r.Status != 0 {
 		return
 	}
 
@@ -158,53 +158,53 @@ func (r *responseRecorder) WriteHeader(status int) {
 		return
 	}
 
-	r.status = status
-	r.ttl, r.echoedMark = r.header.Get(ttlHeader), r.header.Get(guardHeader)
-	for _, name := range []string{ttlHeader, guardHeader, "Onced-Outcome"} {
+	r.Status = status
+	r.ttl, r.echoedMark = r.header.Get(TTLHeader), r.header.Get(GuardHeader)
+	for _, name := range []string{TTLHeader, GuardHeader, "Onced-Outcome"} {
 		delete(r.header, name)
 	}
 
 	r.head = r.header.Clone()
-	r.sent = withoutOuterHandlerHeaders(r.head, r.outer)
-	if isStreamingContentType(r.sent) || r.contentLength() > r.maxBuffered {
+	r.Sent = WithoutOuterHandlerHeaders(r.head, r.outer)
+	if IsStreamingContentType(r.Sent) || r.contentLength() > r.maxBuffered {
 		r.startStreaming()
 	}
 }
 
-// sniffContentType detects a missing Content-Type from the body so far, as net/http does.
-func (r *responseRecorder) sniffContentType() {
+// SniffContentType detects a missing Content-Type from the body so far, as net/http does.
+func (r *Recorder) SniffContentType() {
 	_, typed := r.head["Content-Type"]
-	if r.middleware && !r.streaming && !typed && r.sent.Get("Content-Encoding") == "" && r.body.length > 0 {
+	if r.middleware && !r.streaming && !typed && r.Sent.Get("Content-Encoding") == "" && r.body.length > 0 {
 		detected := []string{http.DetectContentType(r.body.bytes())}
-		r.head["Content-Type"], r.sent["Content-Type"] = detected, detected
+		r.head["Content-Type"], r.Sent["Content-Type"] = detected, detected
 	}
 }
 
 // Write implements http.ResponseWriter.
-func (r *responseRecorder) Write(b []byte) (int, error) {
+func (r *Recorder) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.status == 0 {
+	if r.Status == 0 {
 		r.WriteHeader(http.StatusOK)
 	}
-	if !statusAllowsBody(r.status) {
+	if !StatusAllowsBody(r.Status) {
 		return 0, http.ErrBodyNotAllowed
 	}
-	if r.sealed || r.size == r.contentLength() {
+	if r.sealed || r.Size == r.contentLength() {
 		if len(b) == 0 {
 			return 0, nil
 		}
 		return 0, http.ErrContentLength
 	}
 
-	r.appendBody(b)
+	r.AppendBody(b)
 	switch {
 	case r.streaming:
 		r.writeHoldingLastByte(b)
-	case r.size > r.maxBuffered && !r.withheld:
-		// The buffer has everything before this part, because maxBuffered is at most maxBody.
-		before := r.body.bytes()[:min(r.body.length, r.size-int64(len(b)))]
+	case r.Size > r.maxBuffered && !r.withheld:
+		// The buffer has everything before this part, because maxBuffered is at most MaxBody.
+		before := r.body.bytes()[:min(r.body.length, r.Size-int64(len(b)))]
 		r.sendHeaders()
 		r.writeToCaller(newPlainBody(before))
 		r.writeHoldingLastByte(b)
@@ -214,16 +214,16 @@ func (r *responseRecorder) Write(b []byte) (int, error) {
 
 // Flush sends everything so far, after flushDelay if nothing is sent yet. A whole response
 // is settled first, without waiting for the handler to return.
-func (r *responseRecorder) Flush() {
+func (r *Recorder) Flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.status == 0 {
+	if r.Status == 0 {
 		r.WriteHeader(http.StatusOK)
 	}
 	if r.sealed {
 		return
 	}
-	if r.middleware && (!statusAllowsBody(r.status) || r.size == r.contentLength()) && len(r.head["Trailer"]) == 0 {
+	if r.middleware && (!StatusAllowsBody(r.Status) || r.Size == r.contentLength()) && len(r.head["Trailer"]) == 0 {
 		r.sealed = true
 		close(r.complete)
 		return
@@ -235,7 +235,7 @@ func (r *responseRecorder) Flush() {
 	}
 }
 
-func (r *responseRecorder) flushToCaller() {
+func (r *Recorder) flushToCaller() {
 	r.startStreaming()
 	if r.streaming && !r.callerGone {
 		_ = http.NewResponseController(r.w).Flush()
@@ -243,7 +243,7 @@ func (r *responseRecorder) flushToCaller() {
 }
 
 // runDelayedFlush makes a stream of a response that has not ended in time.
-func (r *responseRecorder) runDelayedFlush() {
+func (r *Recorder) runDelayedFlush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.ended && !r.sealed {
@@ -252,8 +252,8 @@ func (r *responseRecorder) runDelayedFlush() {
 	}
 }
 
-// cancelDelayedFlush is called when the handler has returned. After that no timer touches the recorder.
-func (r *responseRecorder) cancelDelayedFlush() {
+// CancelDelayedFlush is called when the handler has returned. After that no timer touches the recorder.
+func (r *Recorder) CancelDelayedFlush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ended = true; r.delayed != nil {
@@ -265,7 +265,7 @@ func (r *responseRecorder) cancelDelayedFlush() {
 }
 
 // startStreaming sends what is held back, and stops holding back.
-func (r *responseRecorder) startStreaming() {
+func (r *Recorder) startStreaming() {
 	if r.streaming || r.withheld {
 		return
 	}
@@ -273,12 +273,12 @@ func (r *responseRecorder) startStreaming() {
 	r.writeHoldingLastByte(r.body.bytes())
 }
 
-func (r *responseRecorder) sendHeaders() {
-	r.sniffContentType()
+func (r *Recorder) sendHeaders() {
+	r.SniffContentType()
 	r.streaming = true
 	h := r.w.Header()
 	for name := range r.outer {
-		if name != correlationHeader {
+		if name != CorrelationHeader {
 			delete(h, name) // the handler may have removed it
 		}
 	}
@@ -289,19 +289,19 @@ func (r *responseRecorder) sendHeaders() {
 		h["Content-Type"] = nil
 	}
 	h.Set("Idempotent-Replayed", "false")
-	r.w.WriteHeader(r.status)
+	r.w.WriteHeader(r.Status)
 }
 
 // writeHoldingLastByte sends part of the body, but keeps back the last byte if the body is complete.
-func (r *responseRecorder) writeHoldingLastByte(b []byte) {
-	if len(b) > 0 && r.contentLength() == r.size && r.unsent.length == 0 {
+func (r *Recorder) writeHoldingLastByte(b []byte) {
+	if len(b) > 0 && r.contentLength() == r.Size && r.unsent.length == 0 {
 		r.unsent = newPlainBody([]byte{b[len(b)-1]})
 		b = b[:len(b)-1]
 	}
 	r.writeToCaller(newPlainBody(b))
 }
 
-func (r *responseRecorder) writeToCaller(b storedBody) {
+func (r *Recorder) writeToCaller(b storedBody) {
 	if r.callerGone || b.length == 0 {
 		return
 	}
@@ -312,10 +312,10 @@ func (r *responseRecorder) writeToCaller(b storedBody) {
 	_ = rc.SetWriteDeadline(time.Time{})
 }
 
-// shareBodyWith frees a large body once it is in stored, the response for its record. What the caller
+// ShareBodyWith frees a large body once it is in stored, the response for its record. What the caller
 // still needs of it is then sent from there.
-func (r *responseRecorder) shareBodyWith(stored jsontext.Value) {
-	if r.size <= maxBodyBlock || r.withheld {
+func (r *Recorder) ShareBodyWith(stored jsontext.Value) {
+	if r.Size <= maxBodyBlock || r.withheld {
 		return
 	}
 	if !r.streaming {
@@ -328,14 +328,14 @@ func (r *responseRecorder) shareBodyWith(stored jsontext.Value) {
 	r.body = capturedBody{}
 }
 
-// sendRestOfResponse sends the rest of the response: what was held back, and the trailers.
-func (r *responseRecorder) sendRestOfResponse() {
-	if r.status == 0 {
+// SendRestOfResponse sends the rest of the response: what was held back, and the trailers.
+func (r *Recorder) SendRestOfResponse() {
+	if r.Status == 0 {
 		r.WriteHeader(http.StatusOK)
 	}
-	if r.withheld && !r.hasWholeBody() {
+	if r.withheld && !r.HasWholeBody() {
 		r.w.Header().Set("Onced-Response-Omitted", "true")
-		r.w.WriteHeader(r.status)
+		r.w.WriteHeader(r.Status)
 		return
 	}
 	r.withheld = false

@@ -1,4 +1,4 @@
-package gateway
+package recording
 
 import (
 	"encoding/base64"
@@ -18,7 +18,7 @@ type storedBody struct {
 // pieceDecoder decodes the start of src into dst, and returns how many bytes it has written and what is left of src.
 type pieceDecoder func(dst *copyBuffer, src []byte) (n int, rest []byte, ok bool)
 
-var decodeBuffers copyBufferPool
+var decodeBuffers BufferPool
 
 func newPlainBody(b []byte) storedBody { return storedBody{data: b, length: int64(len(b))} }
 

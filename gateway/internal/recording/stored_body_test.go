@@ -1,4 +1,4 @@
-package gateway
+package recording
 
 import (
 	"bytes"
@@ -64,14 +64,14 @@ func assertStoredAndReadBack(t *testing.T, value string, body []byte) {
 		whole, _ := encodeStoredResponseWithLibrary(201, headers, body, 1<<30)
 		head, _ := encodeStoredResponseWithLibrary(201, headers, body, int64(len(whole)-1))
 		for _, limit := range []int{len(whole), len(whole) - 1, len(head), len(head) - 1} {
-			got, hasBody := encodeStoredResponse(201, headers, body, true, int64(limit))
+			got, hasBody := Encode(201, headers, body, true, int64(limit))
 			if want, wantsBody := encodeStoredResponseWithLibrary(201, headers, body, int64(limit)); !bytes.Equal(got, want) || hasBody != wantsBody {
 				t.Fatalf("with a limit of %d: stored %.200s, want %.200s", limit, got, want)
 			}
 		}
 
 		resp, err := decodeStoredResponse(whole)
-		if err != nil || !bytes.Equal(readStoredBody(t, resp.body), body) || !slices.Equal(resp.headers, headers) {
+		if err != nil || !bytes.Equal(readStoredBody(t, resp.body), body) || !slices.Equal(resp.Headers, headers) {
 			t.Fatalf("%.200s is not read back as it was sent (%v)", whole, err)
 		}
 		if isSpaced := !isStoredAsText(body) && idem.RedactsString(base64.StdEncoding.AppendEncode(nil, body)); !isSpaced && resp.body.decode == nil {

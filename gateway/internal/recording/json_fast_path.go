@@ -1,4 +1,4 @@
-package gateway
+package recording
 
 import (
 	"bytes"
@@ -26,16 +26,16 @@ func appendJSONString[S string | []byte](b []byte, s S) []byte {
 	return b
 }
 
-// decodeStoredResponseFast reads what encodeStoredResponse has written for a response with its body. It returns
+// decodeStoredResponseFast reads what Encode has written for a response with its body. It returns
 // nil for everything else, and for a body in spaced base64. The body of the result is a part of v.
-func decodeStoredResponseFast(v jsontext.Value) *replayableResponse {
+func decodeStoredResponseFast(v jsontext.Value) *Response {
 	r := fastJSONReader{rest: v}
 	if !r.skipPrefix(`{"status":`) || len(r.rest) < 3 {
 		return nil
 	}
 	status, _ := strconv.Atoi(string(r.rest[:3]))
 	r.rest = r.rest[3:]
-	resp := &replayableResponse{status: status}
+	resp := &Response{Status: status}
 	if status < 200 || status > 599 || !r.readHeaders(resp) {
 		return nil
 	}
@@ -60,7 +60,7 @@ func decodeStoredResponseFast(v jsontext.Value) *replayableResponse {
 }
 
 // readHeaders reads the member with the headers, if one comes next.
-func (r *fastJSONReader) readHeaders(resp *replayableResponse) (ok bool) {
+func (r *fastJSONReader) readHeaders(resp *Response) (ok bool) {
 	buf := make([]byte, 0, 256) // for each string in turn
 	switch {
 	case r.skipPrefix(`,"headers":[[`):
@@ -69,7 +69,7 @@ func (r *fastJSONReader) readHeaders(resp *replayableResponse) (ok bool) {
 			if !r.skipPrefix(",") {
 				return false
 			}
-			resp.headers = append(resp.headers, [2]string{name, string(r.readString(buf))})
+			resp.Headers = append(resp.Headers, [2]string{name, string(r.readString(buf))})
 		}
 		return r.skipPrefix("]]")
 	case r.skipPrefix(`,"headersBase64":[`):

@@ -1,4 +1,4 @@
-package gateway
+package recording
 
 import (
 	"encoding/base64"
@@ -25,14 +25,14 @@ type storedResponseJSON struct {
 	BodyBase64    *string     `json:"bodyBase64,omitzero"`
 }
 
-// encodeStoredResponse encodes a response in at most limit bytes of JSON. If necessary it leaves out
+// Encode encodes a response in at most limit bytes of JSON. If necessary it leaves out
 // the body, and then the headers too. kept means that body is complete and should be
 // kept.
 //
 // Redaction must not change the result (docs/reference/semantics.md, section 8: a gateway's
 // recording is opaque and byte-exact). So text that looks like a secret is written in
 // base64, in groups that are too short to look like one.
-func encodeStoredResponse(
+func Encode(
 	status int, headers [][2]string, body []byte, kept bool, limit int64,
 ) (v jsontext.Value, hasBody bool) {
 	head := appendStoredHead(make([]byte, 0, 512), status, headers)
@@ -113,20 +113,20 @@ func decodeSpacedBase64(s string) ([]byte, error) {
 	return base64.StdEncoding.DecodeString(strings.ReplaceAll(s, " ", ""))
 }
 
-// replayableResponse is a recorded response that can be sent again.
-type replayableResponse struct {
-	status  int
-	headers [][2]string
+// Response is a recorded response that can be sent again.
+type Response struct {
+	Status  int
+	Headers [][2]string
 	body    storedBody
-	omitted bool // there was a body, but it was not kept
+	Omitted bool // there was a body, but it was not kept
 
-	headersOmitted bool // the headers did not fit either
+	HeadersOmitted bool // the headers did not fit either
 }
 
 var errNotRecorded = errors.New("the record does not contain a response that a gateway recorded")
 
-// decodeStoredResponse decodes a response that encodeStoredResponse has written.
-func decodeStoredResponse(v jsontext.Value) (*replayableResponse, error) {
+// decodeStoredResponse decodes a response that Encode has written.
+func decodeStoredResponse(v jsontext.Value) (*Response, error) {
 	if resp := decodeStoredResponseFast(v); resp != nil {
 		return resp, nil
 	}
@@ -136,7 +136,7 @@ func decodeStoredResponse(v jsontext.Value) (*replayableResponse, error) {
 		return nil, errNotRecorded
 	}
 
-	resp := &replayableResponse{status: rec.Status, headers: rec.Headers}
+	resp := &Response{Status: rec.Status, Headers: rec.Headers}
 	for _, line := range rec.HeadersBase64 {
 		if !resp.addBase64Header(line) {
 			return nil, errNotRecorded
@@ -153,21 +153,21 @@ func decodeStoredResponse(v jsontext.Value) (*replayableResponse, error) {
 		}
 		resp.body = newPlainBody(b)
 	default:
-		resp.omitted, resp.headersOmitted = true, rec.Headers != nil && len(resp.headers) == 0
+		resp.Omitted, resp.HeadersOmitted = true, rec.Headers != nil && len(resp.Headers) == 0
 	}
 	return resp, nil
 }
 
 // addBase64Header adds an element of headersBase64, and reports whether it is valid.
-func (resp *replayableResponse) addBase64Header(line string) bool {
+func (resp *Response) addBase64Header(line string) bool {
 	b, err := decodeSpacedBase64(line)
 	name, value, ok := strings.Cut(string(b), ": ")
-	resp.headers = append(resp.headers, [2]string{name, value})
+	resp.Headers = append(resp.Headers, [2]string{name, value})
 	return ok && err == nil
 }
 
-// responseFromRecord returns the response in a settled record.
-func responseFromRecord(rec *idem.Record) (*replayableResponse, error) {
+// Decode returns the response in a settled record.
+func Decode(rec *idem.Record) (*Response, error) {
 	if resp, err := decodeStoredResponse(rec.Response); err == nil {
 		return resp, nil
 	}
@@ -184,27 +184,27 @@ type handwrittenResponseJSON struct {
 
 // parseHandwrittenResponse returns the response that a person has given when resolving a key: a
 // complete response with a status, or only a body.
-func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
+func parseHandwrittenResponse(rec *idem.Record) (*Response, error) {
 	if rec.Response == nil || rec.Response.Kind() == 'n' {
 		return nil, errNotRecorded
 	}
 
-	resp := &replayableResponse{status: defaultStatusForRecord(rec)}
+	resp := &Response{Status: defaultStatusForRecord(rec)}
 	body := rec.Response
 	var written handwrittenResponseJSON
 	err := json.Unmarshal(rec.Response, &written, json.RejectUnknownMembers(true))
 	if err == nil && written.Status >= 200 && written.Status <= 599 {
-		resp.status, body = written.Status, written.Body
+		resp.Status, body = written.Status, written.Body
 		for name, v := range written.Headers {
 			if idem.IsHeaderName(name) && !strings.ContainsAny(v, "\r\n\x00") {
-				resp.headers = append(resp.headers, [2]string{http.CanonicalHeaderKey(name), v})
+				resp.Headers = append(resp.Headers, [2]string{http.CanonicalHeaderKey(name), v})
 			}
 		}
 	}
 
 	switch {
 	case len(body) == 0: // its author may not have had the body; an empty one is written as ""
-		resp.omitted = resp.status/100 == 2 && statusAllowsBody(resp.status)
+		resp.Omitted = resp.Status/100 == 2 && StatusAllowsBody(resp.Status)
 		return resp, nil
 	case body.Kind() == '"': // the body is the text itself
 		text, err := jsontext.AppendUnquote(nil, body)
@@ -216,22 +216,22 @@ func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
 	}
 
 	resp.body = newPlainBody(body)
-	if !slices.ContainsFunc(resp.headers, func(h [2]string) bool { return h[0] == "Content-Type" }) {
-		resp.headers = append(resp.headers, [2]string{"Content-Type", "application/json"})
+	if !slices.ContainsFunc(resp.Headers, func(h [2]string) bool { return h[0] == "Content-Type" }) {
+		resp.Headers = append(resp.Headers, [2]string{"Content-Type", "application/json"})
 	}
 	return resp, nil
 }
 
-// encodeHandwritten is encodeStoredResponse for a response that a person or a service has written as JSON. It leaves out
+// EncodeHandwritten is Encode for a response that a person or a service has written as JSON. It leaves out
 // a body of more than maxBody bytes, and fails if rec has no response.
-func encodeHandwritten(rec *idem.Record, maxBody, limit int64) (v jsontext.Value, status int, err error) {
+func EncodeHandwritten(rec *idem.Record, maxBody, limit int64) (v jsontext.Value, status int, err error) {
 	resp, err := parseHandwrittenResponse(rec)
 	if err != nil {
 		return nil, 0, err
 	}
-	keepBody := !resp.omitted && resp.body.length <= maxBody
-	v, _ = encodeStoredResponse(resp.status, resp.headers, resp.body.data, keepBody, limit)
-	return v, resp.status, nil
+	keepBody := !resp.Omitted && resp.body.length <= maxBody
+	v, _ = Encode(resp.Status, resp.Headers, resp.body.data, keepBody, limit)
+	return v, resp.Status, nil
 }
 
 // defaultStatusForRecord returns the status for an outcome that was recorded without one. For a

@@ -1,4 +1,4 @@
-package gateway
+package recording
 
 import (
 	"bytes"
@@ -24,7 +24,7 @@ func FuzzDecodeResponseFast(f *testing.F) {
 					continue
 				}
 				want, err := decodeStoredResponse([]byte(" " + v)) // the space avoids the fast path
-				if err != nil || a.status != want.status || !slices.Equal(a.headers, want.headers) ||
+				if err != nil || a.Status != want.Status || !slices.Equal(a.Headers, want.Headers) ||
 					!bytes.Equal(readStoredBody(t, a.body), want.body.data) {
 					t.Fatalf("decodeStoredResponseFast(%q) = %+v, want %+v (%v)", v, a, want, err)
 				}

@@ -1,4 +1,4 @@
-package gateway
+package recording
 
 import (
 	"maps"
@@ -9,15 +9,15 @@ import (
 
 // The guard's own headers. A recording has none of them.
 const (
-	// correlationHeader has the id of one request, for its caller, its service and the log.
-	correlationHeader = "X-Correlation-Id"
-	// guardHeader has the mark by which two guards in a row find out that they claim the same record.
-	guardHeader = "Onced-Guard"
-	// actionHeader is the response header in which a service says what happens to the key.
-	actionHeader = "Onced-Action"
-	// ttlHeader is the header with which a service sets how long its response is replayed.
+	// CorrelationHeader has the id of one request, for its caller, its service and the log.
+	CorrelationHeader = "X-Correlation-Id"
+	// GuardHeader has the mark by which two guards in a row find out that they claim the same record.
+	GuardHeader = "Onced-Guard"
+	// ActionHeader is the response header in which a service says what happens to the key.
+	ActionHeader = "Onced-Action"
+	// TTLHeader is the header with which a service sets how long its response is replayed.
 	// The gateway does not pass it on.
-	ttlHeader = "Onced-Ttl"
+	TTLHeader = "Onced-Ttl"
 )
 
 // neverRecorded are the headers that are not recorded, even if a rule names them. They
@@ -27,17 +27,17 @@ var neverRecorded = map[string]bool{
 	"Connection": true, "Keep-Alive": true, "Proxy-Connection": true, "Proxy-Authenticate": true, "Proxy-Authorization": true,
 	"Proxy-Authentication-Info": true, "Te": true, "Trailer": true, "Transfer-Encoding": true, "Upgrade": true,
 	"Set-Cookie": true, "Set-Cookie2": true, "Authorization": true, "Www-Authenticate": true,
-	"Date": true, "Server": true, "Content-Length": true, correlationHeader: true,
-	"Idempotent-Replayed": true, "Onced-Outcome": true, "Onced-Response-Omitted": true, guardHeader: true, actionHeader: true,
+	"Date": true, "Server": true, "Content-Length": true, CorrelationHeader: true,
+	"Idempotent-Replayed": true, "Onced-Outcome": true, "Onced-Response-Omitted": true, GuardHeader: true, ActionHeader: true,
 }
 
-// isNeverRecorded reports whether no rule can record the header with this canonical name.
-func isNeverRecorded(name string) bool { return neverRecorded[name] }
+// IsNeverRecorded reports whether no rule can record the header with this canonical name.
+func IsNeverRecorded(name string) bool { return neverRecorded[name] }
 
-// headersAndTrailersToRecord returns the headers and trailers of a response that are recorded. If names is not nil,
+// SelectHeaders returns the headers and trailers of a response that are recorded. If names is not nil,
 // only those are. The trailers are kept as headers that a Trailer header names, because older guards
 // cannot read a record with another field.
-func headersAndTrailersToRecord(head, trailers http.Header, names []string) [][2]string {
+func SelectHeaders(head, trailers http.Header, names []string) [][2]string {
 	if len(trailers) == 0 {
 		return headersToRecord(head, names)
 	}
@@ -57,7 +57,7 @@ func headersAndTrailersToRecord(head, trailers http.Header, names []string) [][2
 // headersToRecord returns the headers of a response that are recorded, sorted by name. Lines
 // with the same name keep their order. If names is not nil, only those are recorded.
 func headersToRecord(h http.Header, names []string) [][2]string {
-	perConnection := parseConnectionHeader(h)
+	perConnection := ParseConnectionHeader(h)
 	list := make([]string, 0, len(h))
 	for name := range h {
 		switch {
@@ -78,8 +78,8 @@ func headersToRecord(h http.Header, names []string) [][2]string {
 	return kept
 }
 
-// parseConnectionHeader returns the header names in Connection headers, in canonical form.
-func parseConnectionHeader(h http.Header) []string {
+// ParseConnectionHeader returns the header names in Connection headers, in canonical form.
+func ParseConnectionHeader(h http.Header) []string {
 	var tokens []string
 	for _, line := range h["Connection"] {
 		for t := range strings.SplitSeq(line, ",") {
@@ -92,12 +92,12 @@ func parseConnectionHeader(h http.Header) []string {
 }
 
 func parseHeaderNameList(lines []string) []string {
-	return parseConnectionHeader(http.Header{"Connection": lines})
+	return ParseConnectionHeader(http.Header{"Connection": lines})
 }
 
-// extractTrailers returns the trailers of a response. head has the headers that it began
+// ExtractTrailers returns the trailers of a response. head has the headers that it began
 // with, and final those of its ResponseWriter after the handler has returned.
-func extractTrailers(head, final http.Header) http.Header {
+func ExtractTrailers(head, final http.Header) http.Header {
 	if len(head["Trailer"]) == 0 && !hasTrailers(final) {
 		return nil
 	}
@@ -121,8 +121,8 @@ func hasTrailers(h http.Header) bool {
 	return false
 }
 
-// withoutOuterHandlerHeaders returns a handler's own part of head. outer has what outer handlers had set before it ran.
-func withoutOuterHandlerHeaders(head, outer http.Header) http.Header {
+// WithoutOuterHandlerHeaders returns a handler's own part of head. outer has what outer handlers had set before it ran.
+func WithoutOuterHandlerHeaders(head, outer http.Header) http.Header {
 	if len(outer) == 0 {
 		return head
 	}
@@ -136,8 +136,8 @@ func withoutOuterHandlerHeaders(head, outer http.Header) http.Header {
 	return own
 }
 
-// isStreamingContentType reports whether a response is meant to be read while it is written.
-func isStreamingContentType(h http.Header) bool {
+// IsStreamingContentType reports whether a response is meant to be read while it is written.
+func IsStreamingContentType(h http.Header) bool {
 	media, _, _ := strings.Cut(h.Get("Content-Type"), ";")
 	switch strings.ToLower(strings.TrimSpace(media)) {
 	case "text/event-stream", "application/x-ndjson", "application/grpc":
