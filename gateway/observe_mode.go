@@ -93,7 +93,7 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 	o.r.Body = http.NoBody // the service reads the real body
 	o.response = &responseTap{ResponseWriter: w}
 	outer := w.Header().Clone()
-	if rule.outcomeDependsOnResponseBody(r) {
+	if rule.settlement.outcomeDependsOnResponseBody(r) {
 		o.response.MaxBody = maxInspectedBody
 	}
 
@@ -236,28 +236,28 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 		o.response.Sent = o.head
 		f = o.rule.gatherResponseFacts(o.r, o.arrived, &o.response.Captured, o.trailers)
 		if o.rule.ActionHeader {
-			f.named, f.whyNoneNamed = readActionHeader(o.head, o.trailers)
+			f.ReadActionHeader(o.head, o.trailers)
 		}
 	}
 
 	o.g.warnIfActionHeaderIsIgnored(o.rule, o.head)
 	o.unrecognised = f.whyOutcomeIsUnclear()
-	d := o.rule.decideSettlement(f)
+	d := o.rule.settlement.decideSettlement(f)
 	o.ev.Would = eventOutcomeForAction(d.action)
 	if d.bareRefusal {
 		o.unrecognised = f.describeBareRefusal(o.rule.Upstream == nil)
 	}
-	if d.action == Commit || d.action == Fail {
+	if d.action == settleCommit || d.action == settleFail {
 		o.g.warnOfSessionsInResponse(o.r, o.rule, o.head, o.trailers)
 	}
 
 	err := fmt.Errorf("the response was %d", o.response.Status)
 	switch d.action {
-	case Commit:
+	case settleCommit:
 		return nil, nil
-	case Release:
-		return nil, d.wrapAsReleaseError(err)
-	case Fail:
+	case settleRelease:
+		return nil, wrapAsReleaseError(d, err)
+	case settleFail:
 		return nil, client.Failed(fmt.Sprintf("http_%d", o.response.Status), err)
 	}
 	return nil, client.Failed(inDoubtCode, err)

@@ -45,6 +45,12 @@ func rpcProtocolOf(h http.Header) rpcProtocol {
 	return noRPC
 }
 
+// isRPC reports whether a request or response with these headers belongs to gRPC, gRPC-Web or a stream of Connect.
+func isRPC(h http.Header) bool { return rpcProtocolOf(h) != noRPC }
+
+// isNativeGRPC reports whether a request or response with these headers belongs to gRPC itself.
+func isNativeGRPC(h http.Header) bool { return rpcProtocolOf(h) == nativeGRPC }
+
 type rpcCode struct {
 	name   string
 	status int // the HTTP status that Connect maps it to
@@ -94,11 +100,11 @@ func (p rpcProtocol) gatherResponseFacts(response *recording.Captured, trailers 
 // isConnectRPCInconclusive reports whether the response to a unary call of Connect, which has its code
 // in the HTTP status, is canceled or resource_exhausted. A StatusRule for exactly that status
 // overrides this.
-func (r *Rule) isConnectRPCInconclusive(q *http.Request, response *recording.Captured) bool {
+func (p *settlePolicy) isConnectRPCInconclusive(q *http.Request, response *recording.Captured) bool {
 	status := response.Status
 	return (status == http.StatusTooManyRequests || status == 499) && len(q.Header["Connect-Protocol-Version"]) > 0 &&
 		strings.HasPrefix(response.Sent.Get("Content-Type"), "application/json") &&
-		!slices.ContainsFunc(r.Statuses, func(s StatusRule) bool { return s.Status == status })
+		!slices.ContainsFunc(p.Statuses, func(s settleStatusRule) bool { return s.Status == status })
 }
 
 // The flags of a frame.

@@ -3,7 +3,6 @@ package gateway
 import (
 	"compress/gzip"
 	"encoding/base64"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -44,28 +43,28 @@ func TestRPC_StatusInTheBodyDecidesTheOutcome(t *testing.T) {
 	for _, c := range []struct {
 		protocol rpcProtocol
 		body     string
-		want     Action
+		want     settleAction
 	}{
-		{grpcWeb, message + encodeRPCFrame(0x80, "a: b\r\nGrpc-Status: 0\r\n"), Commit},
-		{grpcWeb, encodeRPCFrame(0x80, "grpc-status:16\r\n"), Release},
-		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 3"), Fail},
-		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 8"), Uncertain},
-		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 17"), Uncertain},
-		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: -1"), Uncertain},
-		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 1"), Uncertain},
-		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 16")[:19], Uncertain},
-		{grpcWeb, encodeRPCFrame(0x80, "{}"), Uncertain},
-		{grpcWeb, message + encodeRPCFrame(0x80, "grpc-status: 16"), Uncertain},
-		{grpcWeb, message, Uncertain},
-		{grpcWeb, "", Uncertain},
-		{grpcWebText, "AAAAAAIIBw==gAAAAA9ncnBjLXN0YXR1czowDQo=", Commit},
-		{grpcWebText, "!!!!gAAAAA9ncnBjLXN0YXR1czowDQo=", Uncertain},
-		{connectStream, message + encodeRPCFrame(2, "{}"), Commit},
-		{connectStream, encodeRPCFrame(2, `{"error":{"code":"unauthenticated"}}`), Release},
-		{connectStream, encodeRPCFrame(2, `{"error":{"code":"ok"}}`), Uncertain},
-		{connectStream, encodeRPCFrame(2, "broken"), Uncertain},
+		{grpcWeb, message + encodeRPCFrame(0x80, "a: b\r\nGrpc-Status: 0\r\n"), settleCommit},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status:16\r\n"), settleRelease},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 3"), settleFail},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 8"), settleUncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 17"), settleUncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: -1"), settleUncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 1"), settleUncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 16")[:19], settleUncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "{}"), settleUncertain},
+		{grpcWeb, message + encodeRPCFrame(0x80, "grpc-status: 16"), settleUncertain},
+		{grpcWeb, message, settleUncertain},
+		{grpcWeb, "", settleUncertain},
+		{grpcWebText, "AAAAAAIIBw==gAAAAA9ncnBjLXN0YXR1czowDQo=", settleCommit},
+		{grpcWebText, "!!!!gAAAAA9ncnBjLXN0YXR1czowDQo=", settleUncertain},
+		{connectStream, message + encodeRPCFrame(2, "{}"), settleCommit},
+		{connectStream, encodeRPCFrame(2, `{"error":{"code":"unauthenticated"}}`), settleRelease},
+		{connectStream, encodeRPCFrame(2, `{"error":{"code":"ok"}}`), settleUncertain},
+		{connectStream, encodeRPCFrame(2, "broken"), settleUncertain},
 	} {
-		if got := new(Rule).decideSettlement(attemptFactsFromRPCBody(c.protocol, c.body)).action; got != c.want {
+		if got := new(settlePolicy).decideSettlement(attemptFactsFromRPCBody(c.protocol, c.body)).action; got != c.want {
 			t.Errorf("action for the RPC response %q = %v, want %v", c.body, got, c.want)
 		}
 	}
@@ -96,26 +95,26 @@ func TestRPC_HeadersSayWhereTheStatusIs(t *testing.T) {
 		name, media    string
 		head, trailers http.Header
 		body           string
-		want           Action
+		want           settleAction
 	}{
-		{"success in a trailer", native, headerOf(), ok, message, Commit},
-		{"a refusal in a trailer", native, headerOf(), refused, "", Release},
-		{"a refusal after a message", native, headerOf(), refused, message, Uncertain},
-		{"no status", native, headerOf(), nil, message, Uncertain},
-		{"a frame of another protocol", native, headerOf(), ok, refusal, Commit},
-		{"a refusal in a header", web, refused, nil, "", Release},
-		{"a refusal in a frame", web, headerOf(), nil, refusal, Release},
-		{"a refusal in base64", "application/grpc-web-text", headerOf(), nil, base64.StdEncoding.EncodeToString([]byte(refusal)), Release},
-		{"a compressed body", web, headerOf("Content-Encoding", "gzip"), nil, compress(refusal), Release},
-		{"a body in an unknown encoding", web, headerOf("Content-Encoding", "br"), refused, refusal, Uncertain},
-		{"a body that is too large", web, headerOf(), nil, refusal + strings.Repeat(message, 100), Uncertain},
-		{"a compressed frame", web, headerOf("Grpc-Encoding", "gzip"), nil, encodeRPCFrame(0x81, compress("grpc-status: 0")), Commit},
-		{"a frame that is left uncompressed", web, headerOf("Grpc-Encoding", "gzip"), nil, refusal, Release},
-		{"a frame in an unknown encoding", web, headerOf("Grpc-Encoding", "br"), refused, encodeRPCFrame(0x81, "?"), Uncertain},
-		{"a compressed frame", connect, headerOf("Connect-Content-Encoding", "gzip"), nil, encodeRPCFrame(3, compress("{}")), Commit},
-		{"an error", connect, headerOf(), nil, encodeRPCFrame(2, `{"error":{"code":"internal"}}`), Uncertain},
+		{"success in a trailer", native, headerOf(), ok, message, settleCommit},
+		{"a refusal in a trailer", native, headerOf(), refused, "", settleRelease},
+		{"a refusal after a message", native, headerOf(), refused, message, settleUncertain},
+		{"no status", native, headerOf(), nil, message, settleUncertain},
+		{"a frame of another protocol", native, headerOf(), ok, refusal, settleCommit},
+		{"a refusal in a header", web, refused, nil, "", settleRelease},
+		{"a refusal in a frame", web, headerOf(), nil, refusal, settleRelease},
+		{"a refusal in base64", "application/grpc-web-text", headerOf(), nil, base64.StdEncoding.EncodeToString([]byte(refusal)), settleRelease},
+		{"a compressed body", web, headerOf("Content-Encoding", "gzip"), nil, compress(refusal), settleRelease},
+		{"a body in an unknown encoding", web, headerOf("Content-Encoding", "br"), refused, refusal, settleUncertain},
+		{"a body that is too large", web, headerOf(), nil, refusal + strings.Repeat(message, 100), settleUncertain},
+		{"a compressed frame", web, headerOf("Grpc-Encoding", "gzip"), nil, encodeRPCFrame(0x81, compress("grpc-status: 0")), settleCommit},
+		{"a frame that is left uncompressed", web, headerOf("Grpc-Encoding", "gzip"), nil, refusal, settleRelease},
+		{"a frame in an unknown encoding", web, headerOf("Grpc-Encoding", "br"), refused, encodeRPCFrame(0x81, "?"), settleUncertain},
+		{"a compressed frame", connect, headerOf("Connect-Content-Encoding", "gzip"), nil, encodeRPCFrame(3, compress("{}")), settleCommit},
+		{"an error", connect, headerOf(), nil, encodeRPCFrame(2, `{"error":{"code":"internal"}}`), settleUncertain},
 	} {
-		rule, response := new(Rule), &recording.Captured{Status: 200, Sent: c.head.Clone(), MaxBody: 1000}
+		rule, response := new(settlePolicy), &recording.Captured{Status: 200, Sent: c.head.Clone(), MaxBody: 1000}
 		response.Sent.Set("Content-Type", c.media)
 		response.AppendBody([]byte(c.body))
 
@@ -135,8 +134,8 @@ func requestWithExpiredJWT() *http.Request {
 func TestRPC_NoHeaderIsASignOfARefusal(t *testing.T) {
 	for code, q := range map[string]*http.Request{"16": httptest.NewRequest("POST", "/pay", nil), "7": requestWithExpiredJWT()} {
 		head := headerOf("Content-Type", "application/grpc", "Grpc-Status", code, "WWW-Authenticate", "Bearer")
-		facts := new(Rule).gatherResponseFacts(q, time.Now(), &recording.Captured{Status: 200, Sent: head}, nil)
-		if got := new(Rule).decideSettlement(facts); got != (settleDecision{action: Uncertain, unbound: true, bareRefusal: true}) {
+		facts := new(settlePolicy).gatherResponseFacts(q, time.Now(), &recording.Captured{Status: 200, Sent: head}, nil)
+		if got := new(settlePolicy).decideSettlement(facts); got != (settleDecision{action: settleUncertain, unbound: true, bareRefusal: true}) {
 			t.Errorf("decision for the gRPC status %s = %+v, want a bare refusal", code, got)
 		}
 		if advice := facts.describeBareRefusal(true); strings.Contains(advice, "send that header") {
@@ -152,64 +151,26 @@ func TestRPC_HTTPErrorDecidesUnlessItMayFollowTheEffect(t *testing.T) {
 		request http.Header
 		status  int
 		media   string
-		rules   []StatusRule
-		want    Action
+		rules   []settleStatusRule
+		want    settleAction
 	}{
-		{connect, 429, "application/json", nil, Uncertain},
-		{connect, 499, "application/json", nil, Uncertain},
-		{connect, 429, "application/json", []StatusRule{{4, Release}}, Uncertain},
-		{connect, 429, "application/json", []StatusRule{{429, Release}}, Release},
-		{connect, 429, "text/plain", nil, Release},
-		{connect, 200, "application/json", nil, Commit},
-		{connect, 400, "application/json", nil, Fail},
-		{nil, 429, "application/json", nil, Release},
-		{nil, 401, "application/grpc", nil, Release},
+		{connect, 429, "application/json", nil, settleUncertain},
+		{connect, 499, "application/json", nil, settleUncertain},
+		{connect, 429, "application/json", []settleStatusRule{{4, settleRelease}}, settleUncertain},
+		{connect, 429, "application/json", []settleStatusRule{{429, settleRelease}}, settleRelease},
+		{connect, 429, "text/plain", nil, settleRelease},
+		{connect, 200, "application/json", nil, settleCommit},
+		{connect, 400, "application/json", nil, settleFail},
+		{nil, 429, "application/json", nil, settleRelease},
+		{nil, 401, "application/grpc", nil, settleRelease},
 	} {
-		rule, q := &Rule{Statuses: c.rules}, httptest.NewRequest("POST", "/pay", nil)
+		rule, q := &settlePolicy{Statuses: c.rules}, httptest.NewRequest("POST", "/pay", nil)
 		q.Header = c.request
 
 		facts := rule.gatherResponseFacts(q, time.Now(), &recording.Captured{Status: c.status, Sent: headerOf("Content-Type", c.media, "Retry-After", "1", "WWW-Authenticate", "Bearer")}, nil)
 		if got := rule.decideSettlement(facts).action; got != c.want {
 			t.Errorf("%d as %s to a request with %v, under the rules %v: action = %v, want %v",
 				c.status, c.media, c.request, c.rules, got, c.want)
-		}
-	}
-}
-
-func TestRPC_RecordKeepsTheStatusAndTheTrailers(t *testing.T) {
-	grpc, late := headerOf("Content-Type", "application/grpc", "X-Id", "7"), http.TrailerPrefix
-	for _, c := range []struct {
-		name        string
-		head, final http.Header
-		listed      []string
-		want        string
-	}{
-		{
-			"all headers", grpc, headerOf(late+"Grpc-Status", "3", "X-Id", "7"), nil,
-			"[[Content-Type application/grpc] [X-Id 7] [Trailer Grpc-Status] [Grpc-Status 3]]",
-		},
-		{
-			"a list without the status", grpc, headerOf(late+"Grpc-Status", "3"),
-			[]string{"Location"},
-			"[[Content-Type application/grpc] [Trailer Grpc-Status] [Grpc-Status 3]]",
-		},
-		{
-			"a list, and no RPC", headerOf("Content-Type", "text/plain", "X-Id", "7"), headerOf(late+"X-Sum", "4"),
-			[]string{"X-Id"},
-			"[[X-Id 7]]",
-		},
-		{
-			"a status that was set twice", headerOf("Trailer", "Grpc-Status", "Grpc-Status", "0"), headerOf("Grpc-Status", "3"), nil,
-			"[[Trailer Grpc-Status] [Grpc-Status 3]]",
-		},
-	} {
-		before := fmt.Sprint(c.head)
-		rule := &Rule{Headers: c.listed}
-		if got := fmt.Sprint(rule.selectHeadersToRecord(c.head, recording.ExtractTrailers(c.head, c.final))); got != c.want {
-			t.Errorf("%s: recorded headers = %s, want %s", c.name, got, c.want)
-		}
-		if after := fmt.Sprint(c.head); after != before {
-			t.Errorf("%s: the first caller's headers = %s, want %s", c.name, after, before)
 		}
 	}
 }

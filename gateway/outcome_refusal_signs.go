@@ -54,19 +54,6 @@ func hasHeaderWithValue(h http.Header, name string) bool {
 	return false
 }
 
-// keepProxyChallenge saves the header of a 407 for the decision, before the proxy removes it as hop-by-hop.
-func keepProxyChallenge(req *http.Request, res *http.Response) {
-	if res == nil || res.StatusCode != http.StatusProxyAuthRequired {
-		return
-	}
-	challenge := http.Header{"Proxy-Authenticate": res.Header["Proxy-Authenticate"]}
-	if o := observedRequestFromContext(req.Context()); o != nil {
-		o.response.HopByHop = challenge
-	} else if h := handlerCallFromContext(req.Context()); h != nil {
-		h.response.HopByHop = challenge
-	}
-}
-
 // hasExpiredJWT reports whether the bearer token of a request is a JWT that had expired at the time arrived. The
 // signature does not matter: a service refuses a forged token too.
 func hasExpiredJWT(h http.Header, arrived time.Time) bool {
@@ -88,7 +75,7 @@ func hasExpiredJWT(h http.Header, arrived time.Time) bool {
 
 // describeBareRefusal says what would release the key, and at what price.
 func (f attemptFacts) describeBareRefusal(middleware bool) string {
-	line := formatStatusRuleHint(f.status, Release, middleware)
+	line := formatStatusRuleHint(f.status, settleRelease, middleware)
 	switch {
 	case f.rpcStatus:
 		return barerefusal.ReasonWhereNoHeaderCounts(f.status, "in gRPC", line)
@@ -96,9 +83,4 @@ func (f attemptFacts) describeBareRefusal(middleware bool) string {
 		return barerefusal.ReasonWhereNoHeaderCounts(f.status, "with Idempotent-Replayed: true", line)
 	}
 	return barerefusal.Reason(f.status, signHeaderForStatus(f.status), line)
-}
-
-// warnOfBareRefusal logs once for each route and status why keys become uncertain.
-func (run *guardedRequestRun) warnOfBareRefusal() {
-	run.g.warnOnce(run.rule, "a key is uncertain, because "+run.facts.describeBareRefusal(run.middleware))
 }

@@ -19,9 +19,9 @@ var lenientJSON = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontex
 
 // matchSoftFail reports whether a body is a soft failure, or else whether some callers would take it for one.
 // Such a body must neither be replayed as a success, nor free its key.
-func (r *Rule) matchSoftFail(body jsontext.Value) (certain, inDoubt bool) {
+func (p *settlePolicy) matchSoftFail(body jsontext.Value) (certain, inDoubt bool) {
 	if body.IsValid() {
-		return matchesAny(r.SoftFail, body), false
+		return matchesAny(p.SoftFail, body), false
 	}
 
 	// Each PHP file that was saved with a byte order mark sends one.
@@ -36,7 +36,7 @@ func (r *Rule) matchSoftFail(body jsontext.Value) (certain, inDoubt bool) {
 		if !doc.IsValid(lenientJSON...) {
 			continue
 		}
-		for _, m := range r.SoftFail {
+		for _, m := range p.SoftFail {
 			values := everyValueAtPath(doc, payload.SplitJSONPointer(string(m.Pointer)))
 			differs := func(v jsontext.Value) bool { return !m.equalsValue(v) }
 			if m.matchesJSON(body) && !slices.ContainsFunc(values, differs) { // the flaw comes later, in another member
@@ -72,19 +72,4 @@ func everyValueAtPath(doc jsontext.Value, path []string) (values []jsontext.Valu
 		return []jsontext.Value{nil}
 	}
 	return values
-}
-
-// matchesJSON reports whether the JSON document body satisfies the condition.
-func (m *Match) matchesJSON(body jsontext.Value) bool {
-	v, ok := payload.LookupJSONPointer(body, m.Pointer)
-	return ok && m.equalsValue(v)
-}
-
-func (m *Match) equalsValue(v jsontext.Value) bool {
-	form, refused := idem.Canonical(v)
-	return refused == nil && string(form) == m.Value
-}
-
-func matchesAny(conditions []Match, body jsontext.Value) bool {
-	return slices.ContainsFunc(conditions, func(m Match) bool { return m.matchesJSON(body) })
 }

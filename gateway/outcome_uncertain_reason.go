@@ -1,15 +1,12 @@
 package gateway
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"syscall"
 
-	"github.com/onced/onced/gateway/internal/recording"
 	"github.com/onced/onced/gateway/internal/upstream"
 )
 
@@ -75,14 +72,6 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 	return reason
 }
 
-// whyOutcomeIsUnclear says what keeps a complete response from naming an outcome, or "".
-func (f attemptFacts) whyOutcomeIsUnclear() string {
-	if f.named.action == Uncertain {
-		return "its header " + recording.ActionHeader + " is uncertain"
-	}
-	return cmp.Or(f.whyNoneNamed, f.unrecognised)
-}
-
 func isClosedByPeer(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
@@ -109,7 +98,7 @@ func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 		facts = append(facts, "setting",
 			"if the service responds with 409 only when it refuses a request for good and without effect, "+
 				"and never to a repeat of a request that has run or is running, set "+
-				formatStatusRuleHint(http.StatusConflict, Fail, run.middleware))
+				formatStatusRuleHint(http.StatusConflict, settleFail, run.middleware))
 	}
 	run.logger().Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved",
 		facts...)
@@ -120,19 +109,10 @@ func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 func (run *guardedRequestRun) isUnconfiguredConflictStatus() bool {
 	f := run.facts
 	return f.end == responded && f.status == http.StatusConflict && f.chosen == 0 && !f.redrive && !f.inconclusive &&
-		run.rule.webhookVerifier == nil && !run.rule.ActionHeader && !run.rule.hasStatusRule(f.status)
+		run.rule.webhookVerifier == nil && !run.rule.ActionHeader && !run.rule.settlement.hasStatusRule(f.status)
 }
 
-// hasStatusRule reports whether the rule says what a status does, alone or with its class.
-func (r *Rule) hasStatusRule(status int) bool {
-	return slices.ContainsFunc(r.Statuses, func(s StatusRule) bool { return s.Status == status || s.Status == status/100 })
-}
-
-// formatStatusRuleHint returns the setting that gives a status an action, as this kind of guard spells it.
-func formatStatusRuleHint(status int, a Action, middleware bool) string {
-	setting := fmt.Sprintf(`status = ["%d=%s"]`, status, a)
-	if middleware {
-		return setting + " (Rule.Statuses)"
-	}
-	return setting
+// warnOfBareRefusal logs once for each route and status why keys become uncertain.
+func (run *guardedRequestRun) warnOfBareRefusal() {
+	run.g.warnOnce(run.rule, "a key is uncertain, because "+run.facts.describeBareRefusal(run.middleware))
 }

@@ -35,7 +35,7 @@ func (r *Rule) selectHeadersToRecord(head, trailers http.Header) [][2]string {
 		head, trailers = withoutSessionHeaders(head), withoutSessionHeaders(trailers)
 	}
 	names := r.Headers
-	if names != nil && rpcProtocolOf(head) != noRPC {
+	if names != nil && isRPC(head) {
 		names = append(slices.Clip(names), "Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message",
 			"Grpc-Status-Details-Bin", "Connect-Content-Encoding")
 	}

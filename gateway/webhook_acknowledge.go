@@ -16,15 +16,6 @@ import (
 // This file chooses the response to the sender of a webhook. A 2xx ends its retries, and so may a redirect that
 // it follows. A 410 can disable the endpoint.
 
-// defaultActionForWebhookStatus returns the action for a status without a rule. Nothing fails by itself:
-// nobody reads the response, so the event would be lost unnoticed.
-func defaultActionForWebhookStatus(status int) Action {
-	if status/100 == 2 {
-		return Commit
-	}
-	return Uncertain
-}
-
 // statusToTriggerWebhookRedelivery returns the status of a guard's own error. An unknown sender gets 503 for what it
 // should deliver again, because some take every 4xx as final, as Amazon SNS does. r may be nil.
 func (r *Rule) statusToTriggerWebhookRedelivery(status int, e *idem.Error) int {

@@ -167,7 +167,7 @@ func (c *claim) unbindReleasedKey(ctx context.Context, on *client.Client, rec *i
 	_, err := client.Do(ctx, on, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
 		return nil, client.Unbound(errors.New("another delivery of the event takes over"))
 	}, client.Detached())
-	if actionFromDoError(err) != Release {
+	if actionFromDoError(err) != settleRelease {
 		return false
 	}
 	c.setOwnOperationAndRequest()
