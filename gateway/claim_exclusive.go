@@ -3,6 +3,7 @@ package gateway
 import (
 	"time"
 
+	"github.com/onced/onced/gateway/internal/settle"
 	"github.com/onced/onced/idem"
 )
 
@@ -31,11 +32,11 @@ func commandToEndReruns(namespace string) string {
 }
 
 // refuseClaimThatIsNotExclusive logs why a request was not run, and returns the error for its caller.
-func (run *guardedRequestRun) refuseClaimThatIsNotExclusive(d settleDecision) *idem.Error {
+func (run *guardedRequestRun) refuseClaimThatIsNotExclusive(d settle.Decision) *idem.Error {
 	why := run.rule.whyClaimMustBeExclusive()
 	run.g.warnOnce(run.rule, "refused: "+why, "namespace", run.ns.Namespace(),
 		"next", commandToEndReruns(run.ns.Namespace()))
-	if d.otherAttempt {
+	if d.OtherAttempt {
 		return &idem.Error{
 			Code:   idem.CodeUncertain,
 			Detail: "an earlier attempt may have had its effect, and " + why,

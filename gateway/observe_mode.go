@@ -18,6 +18,7 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway/internal/payload"
 	"github.com/onced/onced/gateway/internal/recording"
+	"github.com/onced/onced/gateway/internal/settle"
 	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/idem"
 )
@@ -93,8 +94,8 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 	o.r.Body = http.NoBody // the service reads the real body
 	o.response = &responseTap{ResponseWriter: w}
 	outer := w.Header().Clone()
-	if rule.settlement.outcomeDependsOnResponseBody(r) {
-		o.response.MaxBody = maxInspectedBody
+	if rule.settlement.DependsOnBody(r) {
+		o.response.MaxBody = settle.MaxInspectedBody
 	}
 
 	r = r.WithContext(context.WithValue(ctx, observedRequestContextKey{}, o))
@@ -223,12 +224,12 @@ func (o *observedRequest) simulateClaim() (key string, refused *idem.Error) {
 // awaitResponseAndSettle waits for the response and settles the key accordingly.
 func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt) (jsontext.Value, error) {
 	<-o.ended
-	var f attemptFacts
+	var f settle.Facts
 	switch {
 	case upstream.IsUnsent(o.failed):
-		f.end = notSent
+		f.End = settle.NotSent
 	case o.failed != nil, o.panicked, o.response.IsTruncated():
-		f.end = noResponse
+		f.End = settle.NoResponse
 	default:
 		if o.response.Status == 0 {
 			o.response.Status = http.StatusOK
@@ -241,23 +242,23 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 	}
 
 	o.g.warnIfActionHeaderIsIgnored(o.rule, o.head)
-	o.unrecognised = f.whyOutcomeIsUnclear()
-	d := o.rule.settlement.decideSettlement(f)
-	o.ev.Would = eventOutcomeForAction(d.action)
-	if d.bareRefusal {
-		o.unrecognised = f.describeBareRefusal(o.rule.Upstream == nil)
+	o.unrecognised = f.WhyOutcomeIsUnclear()
+	d := o.rule.settlement.Decide(f)
+	o.ev.Would = eventOutcomeForAction(d.Action)
+	if d.BareRefusal {
+		o.unrecognised = f.DescribeBareRefusal(o.rule.Upstream == nil)
 	}
-	if d.action == settleCommit || d.action == settleFail {
+	if d.Action == settle.Commit || d.Action == settle.Fail {
 		o.g.warnOfSessionsInResponse(o.r, o.rule, o.head, o.trailers)
 	}
 
 	err := fmt.Errorf("the response was %d", o.response.Status)
-	switch d.action {
-	case settleCommit:
+	switch d.Action {
+	case settle.Commit:
 		return nil, nil
-	case settleRelease:
+	case settle.Release:
 		return nil, wrapAsReleaseError(d, err)
-	case settleFail:
+	case settle.Fail:
 		return nil, client.Failed(fmt.Sprintf("http_%d", o.response.Status), err)
 	}
 	return nil, client.Failed(inDoubtCode, err)

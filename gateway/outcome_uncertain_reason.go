@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"syscall"
 
+	"github.com/onced/onced/gateway/internal/settle"
 	"github.com/onced/onced/gateway/internal/upstream"
 )
 
@@ -27,46 +28,46 @@ func (d doubtError) DoubtUnbinds() bool { return d.unbound }
 
 // describeWhyUncertain says what came back. It never has the text of an error or a body, which may contain
 // secrets.
-func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
+func (run *guardedRequestRun) describeWhyUncertain(d settle.Decision) string {
 	f := run.facts
 	switch {
-	case d.bareRefusal:
-		return f.describeBareRefusal(run.middleware)
-	case f.end == panicked:
+	case d.BareRefusal:
+		return f.DescribeBareRefusal(run.middleware)
+	case f.End == settle.Panicked:
 		return fmt.Sprintf("the handler panicked with %T", run.panicValue)
-	case f.end == notExclusive:
+	case f.End == settle.NotExclusive:
 		return "this attempt ran nothing, but an earlier one may have taken effect"
-	case f.end == notSent:
+	case f.End == settle.NotSent:
 		return "a redrive could not be sent, and an earlier attempt may have taken effect"
-	case f.end == noResponse && errors.Is(run.upstreamCall.Failed, upstream.ErrTimeout):
+	case f.End == settle.NoResponse && errors.Is(run.upstreamCall.Failed, upstream.ErrTimeout):
 		return fmt.Sprintf("timeout: no complete response within %s", run.rule.Timeout)
-	case f.end == noResponse && isClosedByPeer(run.upstreamCall.Failed):
+	case f.End == settle.NoResponse && isClosedByPeer(run.upstreamCall.Failed):
 		return "no complete response: the service closed the connection"
-	case f.end == noResponse:
+	case f.End == settle.NoResponse:
 		return fmt.Sprintf("no complete response: %T", run.upstreamCall.Failed)
-	case f.end == truncated:
+	case f.End == settle.Truncated:
 		return fmt.Sprintf("the response with status %d ended before its Content-Length", run.recorder.Status)
 	}
 
 	reason := fmt.Sprintf("the response had status %d", run.recorder.Status)
 	switch {
-	case run.rule.ActionHeader && f.chosen == 0:
-		reason += ", and " + f.whyOutcomeIsUnclear()
-	case f.status != 0 && f.status != run.recorder.Status:
-		reason += fmt.Sprintf(", with an RPC status that stands for %d", f.status)
-	case f.inconclusive:
+	case run.rule.ActionHeader && f.Chosen == 0:
+		reason += ", and " + f.WhyOutcomeIsUnclear()
+	case f.Status != 0 && f.Status != run.recorder.Status:
+		reason += fmt.Sprintf(", with an RPC status that stands for %d", f.Status)
+	case f.Inconclusive:
 		reason += ", without a conclusive RPC status"
-	case f.unrecognised != "":
-		reason += ", and " + f.unrecognised
-	case f.status/100 == 3 && len(run.rule.Success) > 0:
+	case f.Unrecognised != "":
+		reason += ", and " + f.Unrecognised
+	case f.Status/100 == 3 && len(run.rule.Success) > 0:
 		reason += ", and a redirect does not match success"
-	case f.softFailed:
+	case f.SoftFailed:
 		reason += ", and matched soft-fail"
-	case f.unreadable:
+	case f.Unreadable:
 		reason += ", and could not be searched for soft-fail"
 	}
 
-	if d.otherAttempt {
+	if d.OtherAttempt {
 		reason += "; a redrive says nothing about earlier attempts"
 	}
 	return reason
@@ -80,7 +81,7 @@ func isClosedByPeer(err error) bool {
 // warnUncertainKey logs one line for each key that stays uncertain.
 func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 	cause := run.cause
-	if run.facts.end == panicked { // a proxy panics too, to abort a response that the service has cut off
+	if run.facts.End == settle.Panicked { // a proxy panics too, to abort a response that the service has cut off
 		cause = fmt.Errorf("the handler panicked: %v", run.panicValue)
 	}
 	facts := []any{
@@ -98,7 +99,7 @@ func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 		facts = append(facts, "setting",
 			"if the service responds with 409 only when it refuses a request for good and without effect, "+
 				"and never to a repeat of a request that has run or is running, set "+
-				formatStatusRuleHint(http.StatusConflict, settleFail, run.middleware))
+				settle.FormatStatusRuleHint(http.StatusConflict, settle.Fail, run.middleware))
 	}
 	run.logger().Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved",
 		facts...)
@@ -108,11 +109,11 @@ func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 // 409 means. A webhook must not fail by itself, because its sender reads no response.
 func (run *guardedRequestRun) isUnconfiguredConflictStatus() bool {
 	f := run.facts
-	return f.end == responded && f.status == http.StatusConflict && f.chosen == 0 && !f.redrive && !f.inconclusive &&
-		run.rule.webhookVerifier == nil && !run.rule.ActionHeader && !run.rule.settlement.hasStatusRule(f.status)
+	return f.End == settle.Responded && f.Status == http.StatusConflict && f.Chosen == 0 && !f.Redrive && !f.Inconclusive &&
+		run.rule.webhookVerifier == nil && !run.rule.ActionHeader && !run.rule.settlement.HasStatusRule(f.Status)
 }
 
 // warnOfBareRefusal logs once for each route and status why keys become uncertain.
 func (run *guardedRequestRun) warnOfBareRefusal() {
-	run.g.warnOnce(run.rule, "a key is uncertain, because "+run.facts.describeBareRefusal(run.middleware))
+	run.g.warnOnce(run.rule, "a key is uncertain, because "+run.facts.DescribeBareRefusal(run.middleware))
 }

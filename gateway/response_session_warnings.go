@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/onced/onced/gateway/internal/recording"
+	"github.com/onced/onced/gateway/internal/settle"
 )
 
 // A response may open a session, with a cookie or with a header. A record must not hand that
@@ -35,7 +36,7 @@ func (r *Rule) selectHeadersToRecord(head, trailers http.Header) [][2]string {
 		head, trailers = withoutSessionHeaders(head), withoutSessionHeaders(trailers)
 	}
 	names := r.Headers
-	if names != nil && isRPC(head) {
+	if names != nil && settle.IsRPC(head) {
 		names = append(slices.Clip(names), "Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message",
 			"Grpc-Status-Details-Bin", "Connect-Content-Encoding")
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/gateway/internal/recording"
+	"github.com/onced/onced/gateway/internal/settle"
 )
 
 // Action says what happens to a key once its request has a response.
@@ -27,11 +28,11 @@ const (
 )
 
 // String returns the name of a as it is written in the configuration.
-func (a Action) String() string { return settleAction(a).String() }
+func (a Action) String() string { return settle.Action(a).String() }
 
 // UnmarshalText parses commit, fail, release or uncertain.
 func (a *Action) UnmarshalText(b []byte) error {
-	action, ok := parseAction(string(b))
+	action, ok := settle.ParseAction(string(b))
 	if !ok {
 		return fmt.Errorf("%q is not an action: use commit, fail, release or uncertain", b)
 	}
@@ -122,21 +123,21 @@ func (r *Rule) validateActionHeader() error {
 }
 
 // settlementPolicy returns the settings that decide what a response does to its key. The rule must have its defaults.
-func (r *Rule) settlementPolicy() settlePolicy {
-	p := settlePolicy{
-		SoftFailAction:    settleAction(r.SoftFailAction),
+func (r *Rule) settlementPolicy() settle.Policy {
+	p := settle.Policy{
+		SoftFailAction:    settle.Action(r.SoftFailAction),
 		ActionHeader:      r.ActionHeader,
 		Webhook:           r.webhookVerifier != nil,
 		UnverifiedWebhook: r.isUnverifiedWebhook(),
 	}
 	for _, s := range r.Statuses {
-		p.Statuses = append(p.Statuses, settleStatusRule{Status: s.Status, Action: settleAction(s.Action)})
+		p.Statuses = append(p.Statuses, settle.StatusRule{Status: s.Status, Action: settle.Action(s.Action)})
 	}
 	for _, m := range r.SoftFail {
-		p.SoftFail = append(p.SoftFail, jsonCondition(m))
+		p.SoftFail = append(p.SoftFail, settle.Condition(m))
 	}
 	for _, m := range r.Success {
-		p.Success = append(p.Success, jsonCondition(m))
+		p.Success = append(p.Success, settle.Condition(m))
 	}
 	return p
 }

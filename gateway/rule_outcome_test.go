@@ -3,14 +3,16 @@ package gateway
 import (
 	"reflect"
 	"testing"
+
+	"github.com/onced/onced/gateway/internal/settle"
 )
 
 func TestActionsConvertToThoseOfSettle(t *testing.T) {
 	t.Parallel()
-	for public, want := range map[Action]settleAction{
-		Commit: settleCommit, Fail: settleFail, Release: settleRelease, Uncertain: settleUncertain,
+	for public, want := range map[Action]settle.Action{
+		Commit: settle.Commit, Fail: settle.Fail, Release: settle.Release, Uncertain: settle.Uncertain,
 	} {
-		if got := settleAction(public); got != want {
+		if got := settle.Action(public); got != want {
 			t.Errorf("action %d converts to %s, want %s", int(public), got, want)
 		}
 	}
@@ -20,28 +22,28 @@ func TestSettlementPolicyHasTheSettingsOfItsRule(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		rule Rule
-		want settlePolicy
+		want settle.Policy
 	}{
-		{Rule{ActionHeader: true}, settlePolicy{ActionHeader: true, SoftFailAction: settleRelease}},
+		{Rule{ActionHeader: true}, settle.Policy{ActionHeader: true, SoftFailAction: settle.Release}},
 		{
 			Rule{
 				Statuses: []StatusRule{{409, Fail}, {5, Release}}, SoftFailAction: Fail,
 				SoftFail: []Match{{"literal:/ok", "false"}}, Success: []Match{{"/ok", "true"}},
 			},
-			settlePolicy{
-				Statuses:       []settleStatusRule{{Status: 409, Action: settleFail}, {Status: 5, Action: settleRelease}},
-				SoftFailAction: settleFail,
-				SoftFail:       []jsonCondition{{Pointer: "/ok", Value: "false"}},
-				Success:        []jsonCondition{{Pointer: "/ok", Value: "true"}},
+			settle.Policy{
+				Statuses:       []settle.StatusRule{{Status: 409, Action: settle.Fail}, {Status: 5, Action: settle.Release}},
+				SoftFailAction: settle.Fail,
+				SoftFail:       []settle.Condition{{Pointer: "/ok", Value: "false"}},
+				Success:        []settle.Condition{{Pointer: "/ok", Value: "true"}},
 			},
 		},
 		{
 			Rule{Webhook: &Webhook{Preset: "stripe-webhook", Secrets: []string{"whsec_0123456789abcdef"}}},
-			settlePolicy{Webhook: true, SoftFailAction: settleRelease},
+			settle.Policy{Webhook: true, SoftFailAction: settle.Release},
 		},
 		{
 			Rule{Webhook: &Webhook{Preset: "webhook"}, Keys: []KeySource{{FromBody, "/id"}}},
-			settlePolicy{Webhook: true, UnverifiedWebhook: true, SoftFailAction: settleRelease},
+			settle.Policy{Webhook: true, UnverifiedWebhook: true, SoftFailAction: settle.Release},
 		},
 	} {
 		rule, err := c.rule.validateAndSetDefaults()

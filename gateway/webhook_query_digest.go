@@ -14,6 +14,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway/internal/payload"
+	"github.com/onced/onced/gateway/internal/settle"
 	"github.com/onced/onced/idem"
 )
 
@@ -167,7 +168,7 @@ func (c *claim) unbindReleasedKey(ctx context.Context, on *client.Client, rec *i
 	_, err := client.Do(ctx, on, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
 		return nil, client.Unbound(errors.New("another delivery of the event takes over"))
 	}, client.Detached())
-	if actionFromDoError(err) != settleRelease {
+	if actionFromDoError(err) != settle.Release {
 		return false
 	}
 	c.setOwnOperationAndRequest()

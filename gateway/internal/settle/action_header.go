@@ -1,4 +1,4 @@
-package gateway
+package settle
 
 import (
 	"fmt"
@@ -14,12 +14,12 @@ import (
 
 // namedAction is what the header Onced-Action of a response asks for.
 type namedAction struct {
-	action  settleAction // 0: the response names no valid action
-	unbound bool         // with Release: the next request with the key may be a different one
+	action  Action // 0: the response names no valid action
+	unbound bool   // with Release: the next request with the key may be a different one
 }
 
 // ReadActionHeader adds to the facts which action the response names. Call it only under a policy with ActionHeader.
-func (f *attemptFacts) ReadActionHeader(head, trailers http.Header) {
+func (f *Facts) ReadActionHeader(head, trailers http.Header) {
 	f.named, f.whyNoneNamed = parseActionHeader(head, trailers)
 }
 
@@ -39,10 +39,10 @@ func parseActionHeader(head, trailers http.Header) (named namedAction, whyNone s
 	case len(values) > 1:
 		return named, fmt.Sprintf("its header %s has different values, %+.24q and %+.24q", recording.ActionHeader, values[0], values[1])
 	case values[0] == "unbound":
-		return namedAction{action: settleRelease, unbound: true}, ""
+		return namedAction{action: Release, unbound: true}, ""
 	}
 
-	action, ok := parseAction(values[0])
+	action, ok := ParseAction(values[0])
 	if !ok {
 		return named, fmt.Sprintf("its header %s is %+.24q, and not commit, fail, release, uncertain or unbound", recording.ActionHeader, values[0])
 	}

@@ -1,4 +1,4 @@
-package gateway
+package settle
 
 import "encoding/json/jsontext"
 
@@ -6,18 +6,18 @@ import "encoding/json/jsontext"
 // uncertain, and nothing but an operator may free it.
 
 // whyBodyIsUnrecognised returns how the body of a 2xx fails to be either a success or a soft failure, or "".
-func (p *settlePolicy) whyBodyIsUnrecognised(body jsontext.Value, f attemptFacts) string {
+func (p *Policy) whyBodyIsUnrecognised(body jsontext.Value, f Facts) string {
 	switch {
-	case f.unreadable:
+	case f.Unreadable:
 		return "its body is over 1 MiB or cannot be decompressed, so success cannot be matched"
 	case !body.IsValid(): // callers may read either of two members with one name
 		return "its body is not JSON, or has a duplicate member or invalid Unicode, so success cannot be matched"
 	}
 
 	switch succeeded := matchesAny(p.Success, body); {
-	case succeeded && f.softFailed:
+	case succeeded && f.SoftFailed:
 		return "its body matched both success and soft-fail"
-	case !succeeded && !f.softFailed:
+	case !succeeded && !f.SoftFailed:
 		return "its body matched neither success nor soft-fail"
 	}
 	return ""

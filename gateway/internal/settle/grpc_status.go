@@ -1,4 +1,4 @@
-package gateway
+package settle
 
 import (
 	"bytes"
@@ -45,11 +45,11 @@ func rpcProtocolOf(h http.Header) rpcProtocol {
 	return noRPC
 }
 
-// isRPC reports whether a request or response with these headers belongs to gRPC, gRPC-Web or a stream of Connect.
-func isRPC(h http.Header) bool { return rpcProtocolOf(h) != noRPC }
+// IsRPC reports whether a request or response with these headers belongs to gRPC, gRPC-Web or a stream of Connect.
+func IsRPC(h http.Header) bool { return rpcProtocolOf(h) != noRPC }
 
-// isNativeGRPC reports whether a request or response with these headers belongs to gRPC itself.
-func isNativeGRPC(h http.Header) bool { return rpcProtocolOf(h) == nativeGRPC }
+// IsNativeGRPC reports whether a request or response with these headers belongs to gRPC itself.
+func IsNativeGRPC(h http.Header) bool { return rpcProtocolOf(h) == nativeGRPC }
 
 type rpcCode struct {
 	name   string
@@ -77,8 +77,8 @@ var rpcCodes = []rpcCode{
 	{"unauthenticated", 401},
 }
 
-// gatherResponseFacts returns the facts of a response with HTTP status 200.
-func (p rpcProtocol) gatherResponseFacts(response *recording.Captured, trailers http.Header) attemptFacts {
+// GatherFacts returns the facts of a response with HTTP status 200.
+func (p rpcProtocol) gatherResponseFacts(response *recording.Captured, trailers http.Header) Facts {
 	status, messages := cmp.Or(trailers.Get("Grpc-Status"), response.Sent.Get("Grpc-Status")), response.Size > 0
 	if p != nativeGRPC && messages {
 		var inBody string
@@ -87,24 +87,24 @@ func (p rpcProtocol) gatherResponseFacts(response *recording.Captured, trailers 
 	}
 	n, err := strconv.Atoi(status)
 	if err != nil || n < 0 || n >= len(rpcCodes) {
-		return attemptFacts{status: http.StatusInternalServerError, inconclusive: true}
+		return Facts{Status: http.StatusInternalServerError, Inconclusive: true}
 	}
 	code := rpcCodes[n]
 	// resource_exhausted may mean that the response was too large, after the effect.
-	return attemptFacts{
-		status:       code.status,
-		inconclusive: code.name == "canceled" || code.name == "resource_exhausted" || messages && code.name != "ok",
+	return Facts{
+		Status:       code.status,
+		Inconclusive: code.name == "canceled" || code.name == "resource_exhausted" || messages && code.name != "ok",
 	}
 }
 
 // isConnectRPCInconclusive reports whether the response to a unary call of Connect, which has its code
 // in the HTTP status, is canceled or resource_exhausted. A StatusRule for exactly that status
 // overrides this.
-func (p *settlePolicy) isConnectRPCInconclusive(q *http.Request, response *recording.Captured) bool {
+func (p *Policy) isConnectRPCInconclusive(q *http.Request, response *recording.Captured) bool {
 	status := response.Status
 	return (status == http.StatusTooManyRequests || status == 499) && len(q.Header["Connect-Protocol-Version"]) > 0 &&
 		strings.HasPrefix(response.Sent.Get("Content-Type"), "application/json") &&
-		!slices.ContainsFunc(p.Statuses, func(s settleStatusRule) bool { return s.Status == status })
+		!slices.ContainsFunc(p.Statuses, func(s StatusRule) bool { return s.Status == status })
 }
 
 // The flags of a frame.
@@ -117,7 +117,7 @@ const (
 // readStatusFromFrames returns the status in the last frame of a body, or "", and whether a message
 // may have come before it.
 func (p rpcProtocol) readStatusFromFrames(response *recording.Captured) (status string, messages bool) {
-	body, err := payload.Decompress(response.KeptBody(), response.Sent["Content-Encoding"], maxInspectedBody)
+	body, err := payload.Decompress(response.KeptBody(), response.Sent["Content-Encoding"], MaxInspectedBody)
 	if err != nil || !response.HasWholeBody() {
 		return "", true
 	}
@@ -138,7 +138,7 @@ func (p rpcProtocol) readStatusFromFrames(response *recording.Captured) (status 
 
 		if flags&frameCompressed != 0 {
 			coding := cmp.Or(response.Sent.Get("Grpc-Encoding"), response.Sent.Get("Connect-Content-Encoding"))
-			if frame, err = payload.Decompress(frame, []string{coding}, maxInspectedBody); err != nil {
+			if frame, err = payload.Decompress(frame, []string{coding}, MaxInspectedBody); err != nil {
 				break
 			}
 		}

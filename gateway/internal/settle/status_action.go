@@ -1,4 +1,4 @@
-package gateway
+package settle
 
 import (
 	"fmt"
@@ -9,16 +9,16 @@ import (
 // defaultActionForStatus returns the action for a status without a rule. 408 and 409 are
 // uncertain: a timeout may come after the effect, and a conflict may be with the same
 // request sent earlier. So is a refusal, which may be that of another API after the effect.
-func defaultActionForStatus(status int) settleAction {
+func defaultActionForStatus(status int) Action {
 	switch {
 	case status == http.StatusRequestTimeout, status == http.StatusConflict, signHeaderForStatus(status) != "":
-		return settleUncertain
+		return Uncertain
 	case status >= 200 && status < 400:
-		return settleCommit
+		return Commit
 	case status >= 400 && status < 500:
-		return settleFail
+		return Fail
 	}
-	return settleUncertain
+	return Uncertain
 }
 
 // isAuthFailureStatus reports whether a status refuses the caller and not the request. The
@@ -30,7 +30,7 @@ func isAuthFailureStatus(status int) bool {
 
 // actionForStatus returns the action for a status: that of a rule for the status, then of a
 // rule for its class, or else usual.
-func actionForStatus(rules []settleStatusRule, status int, usual settleAction) settleAction {
+func actionForStatus(rules []StatusRule, status int, usual Action) Action {
 	for _, want := range []int{status, status / 100} {
 		for _, r := range rules {
 			if r.Status == want {
@@ -43,20 +43,20 @@ func actionForStatus(rules []settleStatusRule, status int, usual settleAction) s
 
 // defaultActionForWebhookStatus returns the action for a status without a rule. Nothing fails by itself:
 // nobody reads the response, so the event would be lost unnoticed.
-func defaultActionForWebhookStatus(status int) settleAction {
+func defaultActionForWebhookStatus(status int) Action {
 	if status/100 == 2 {
-		return settleCommit
+		return Commit
 	}
-	return settleUncertain
+	return Uncertain
 }
 
-// hasStatusRule reports whether the policy says what a status does, alone or with its class.
-func (p *settlePolicy) hasStatusRule(status int) bool {
-	return slices.ContainsFunc(p.Statuses, func(s settleStatusRule) bool { return s.Status == status || s.Status == status/100 })
+// HasStatusRule reports whether the policy says what a status does, alone or with its class.
+func (p *Policy) HasStatusRule(status int) bool {
+	return slices.ContainsFunc(p.Statuses, func(s StatusRule) bool { return s.Status == status || s.Status == status/100 })
 }
 
-// formatStatusRuleHint returns the setting that gives a status an action, as this kind of guard spells it.
-func formatStatusRuleHint(status int, a settleAction, middleware bool) string {
+// FormatStatusRuleHint returns the setting that gives a status an action, as this kind of guard spells it.
+func FormatStatusRuleHint(status int, a Action, middleware bool) string {
 	setting := fmt.Sprintf(`status = ["%d=%s"]`, status, a)
 	if middleware {
 		return setting + " (Rule.Statuses)"

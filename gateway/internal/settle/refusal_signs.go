@@ -1,4 +1,4 @@
-package gateway
+package settle
 
 import (
 	"encoding/base64"
@@ -32,12 +32,12 @@ func signHeaderForStatus(status int) string {
 
 // hasSignOfOwnRefusal reports whether the service itself has refused q, which came in at the time arrived. A
 // response that the service replays has no sign, because it is about an earlier request.
-func (f attemptFacts) hasSignOfOwnRefusal(q *http.Request, arrived time.Time, response *recording.Captured) bool {
-	name := signHeaderForStatus(f.status)
+func (f Facts) hasSignOfOwnRefusal(q *http.Request, arrived time.Time, response *recording.Captured) bool {
+	name := signHeaderForStatus(f.Status)
 	switch {
 	case name == "", f.replayed:
 		return false
-	case f.status == http.StatusUnauthorized && hasExpiredJWT(q.Header, arrived):
+	case f.Status == http.StatusUnauthorized && hasExpiredJWT(q.Header, arrived):
 		return true
 	}
 	return !f.rpcStatus && (hasHeaderWithValue(response.Sent, name) || hasHeaderWithValue(response.HopByHop, name))
@@ -73,14 +73,14 @@ func hasExpiredJWT(h http.Header, arrived time.Time) bool {
 		claims.Expiry != nil && *claims.Expiry <= float64(arrived.UnixMilli())/1000
 }
 
-// describeBareRefusal says what would release the key, and at what price.
-func (f attemptFacts) describeBareRefusal(middleware bool) string {
-	line := formatStatusRuleHint(f.status, settleRelease, middleware)
+// DescribeBareRefusal says what would release the key, and at what price.
+func (f Facts) DescribeBareRefusal(middleware bool) string {
+	line := FormatStatusRuleHint(f.Status, Release, middleware)
 	switch {
 	case f.rpcStatus:
-		return barerefusal.ReasonWhereNoHeaderCounts(f.status, "in gRPC", line)
+		return barerefusal.ReasonWhereNoHeaderCounts(f.Status, "in gRPC", line)
 	case f.replayed:
-		return barerefusal.ReasonWhereNoHeaderCounts(f.status, "with Idempotent-Replayed: true", line)
+		return barerefusal.ReasonWhereNoHeaderCounts(f.Status, "with Idempotent-Replayed: true", line)
 	}
-	return barerefusal.Reason(f.status, signHeaderForStatus(f.status), line)
+	return barerefusal.Reason(f.Status, signHeaderForStatus(f.Status), line)
 }

@@ -1,4 +1,4 @@
-package gateway
+package settle
 
 import (
 	"bytes"
@@ -19,7 +19,7 @@ var lenientJSON = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontex
 
 // matchSoftFail reports whether a body is a soft failure, or else whether some callers would take it for one.
 // Such a body must neither be replayed as a success, nor free its key.
-func (p *settlePolicy) matchSoftFail(body jsontext.Value) (certain, inDoubt bool) {
+func (p *Policy) matchSoftFail(body jsontext.Value) (certain, inDoubt bool) {
 	if body.IsValid() {
 		return matchesAny(p.SoftFail, body), false
 	}
