@@ -145,11 +145,10 @@ func withBufferedBody(q *http.Request, body []byte) *http.Request {
 	return &again
 }
 
-// passWithoutKey passes a request without a key to next, unguarded. in is nil if the body
+// passWithoutKey passes a request without a key to x.next, unguarded. in is nil if the body
 // has not been read.
-func (g *Guard) passWithoutKey(
-	w http.ResponseWriter, q *http.Request, r *Rule, next http.Handler, in *payload.Request, ev *Event,
-) {
+func (x *exchange) passWithoutKey(q *http.Request, in *payload.Request) {
+	g, w, r, ev := x.g, x.w, x.rule, &x.event
 	ev.Outcome, ev.Code, ev.Unguarded = "passed", string(idem.CodeKeyMissing), g.warnIfKeyInUnreadHeader(q, r)
 	q = withCorrelationHeader(q, r, w.Header().Get(recording.CorrelationHeader))
 	q = q.WithContext(context.WithValue(q.Context(), ruleContextKey{}, r))
@@ -160,7 +159,7 @@ func (g *Guard) passWithoutKey(
 
 	if in != nil {
 		ev.Unguarded = ev.Unguarded || g.warnIfKeyInUnreadField(q, r, in.DecompressedBody(r.MaxRequestBody))
-		next.ServeHTTP(w, q)
+		x.next.ServeHTTP(w, q)
 		return
 	}
 
@@ -169,5 +168,5 @@ func (g *Guard) passWithoutKey(
 		q.Body = start
 	}
 	defer func() { ev.Unguarded = ev.Unguarded || g.warnIfKeyInUnreadField(q, r, start.bytes()) }()
-	next.ServeHTTP(w, q)
+	x.next.ServeHTTP(w, q)
 }

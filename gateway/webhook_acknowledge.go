@@ -92,16 +92,14 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 }
 
 // acknowledgeWebhook responds to a delivery according to the record of its event.
-func (run *guardedRequestRun) acknowledgeWebhook(
-	w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error),
-) {
+func (run *guardedRequestRun) acknowledgeWebhook(x *exchange, rec *idem.Record) {
 	resp, refusal := run.webhookAckResponse(rec)
 	if refusal != nil {
-		refuse(0, refusal)
+		x.refuse(refusal)
 		return
 	}
-	ev.Outcome, ev.Status = "replayed", resp.Status
-	resp.Replay(w, run.in.HTTP)
+	x.event.Outcome, x.event.Status = "replayed", resp.Status
+	resp.Replay(x.relay, run.in.HTTP)
 }
 
 // webhookAckResponse returns the 2xx for a record, or why there is none.
