@@ -11,6 +11,9 @@ import (
 	"github.com/onced/onced/gateway/internal/settle"
 )
 
+// Package settle has types like Action, StatusRule and Match. These are no aliases of them, because go doc
+// would then show neither their fields nor their methods. Action has the values of settle.Action.
+
 // Action says what happens to a key once its request has a response.
 type Action int
 

@@ -37,7 +37,7 @@ type Facts struct {
 	Unrecognised  string // why a 2xx is neither a clear success nor a clear soft failure
 
 	named        namedAction // by the service, in its header Onced-Action, which is not read after SetAction
-	whyNoneNamed string      // with Rule.ActionHeader: why that header names no action
+	whyNoneNamed string      // with Policy.ActionHeader: why that header names no action
 
 	TookOver bool // with NotExclusive: an earlier attempt has ended without an outcome
 	Redrive  bool // an earlier attempt had the same effect id
