@@ -9,6 +9,7 @@ import (
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/sleep"
 )
 
 const (
@@ -52,7 +53,7 @@ func newLogTimeWatcher(n *Node) *logTimeWatcher {
 }
 
 func (w *logTimeWatcher) run(ctx context.Context) {
-	for every := fastTickEvery; !sleepUntilIntervalBoundary(ctx, every); {
+	for every := fastTickEvery; !sleep.UntilBoundary(ctx, every); {
 		if anchored, _ := w.clock.isAnchored(); anchored {
 			w.wait.set(clockWait{})
 			every = time.Second

@@ -10,6 +10,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // What a leader does when disks run short: it refuses new claims, before they are in the
@@ -42,7 +43,7 @@ func (n *Node) isAnyDiskLowOnSpace() bool {
 // watchDiskSpace posts the facts about this node's disk, and which disks block writes.
 func (n *Node) watchDiskSpace(ctx context.Context) {
 	var stuck snapshotDoesNotFitTracker
-	for was := false; !sleepUntilIntervalBoundary(ctx, diskSpaceCheckEvery); {
+	for was := false; !sleep.UntilBoundary(ctx, diskSpaceCheckEvery); {
 		refused := n.facts.snapshotRefused.Swap(false)
 		n.SetWarnings("snapshot",
 			stuck.updateWarnings(n.store.States.SnapshotLackedRoom() || refused, n.fsm.appliedIndex.Load())...)

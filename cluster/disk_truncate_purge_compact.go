@@ -22,7 +22,7 @@ const (
 
 // runLogTruncation keeps the log within its limit of bytes.
 func (n *Node) runLogTruncation(ctx context.Context) {
-	for !sleepUntilIntervalBoundary(ctx, logTruncationEvery) {
+	for !sleep.UntilBoundary(ctx, logTruncationEvery) {
 		n.store.MeasureCompaction()
 		n.retainLogForPeersAndArchive()
 		var unmarked error // raft has logged it
@@ -65,7 +65,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 	// Nobody knows what was swept before the start.
 	compact := n.diskSpace().Short()
 
-	for !sleepUntilIntervalBoundary(ctx, purgeEvery) {
+	for !sleep.UntilBoundary(ctx, purgeEvery) {
 		var records int64
 		var backlog bool // a compaction now would rewrite records that are about to go
 		n.fsm.withReadLock(func(m *fsm.Machine) {

@@ -10,6 +10,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/encryption"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // Responses are encrypted and decrypted in package httpapi. This file has what a node reports to others
@@ -56,7 +57,7 @@ func (n *Node) flagReservesIfEncryptionKeyMissing(cmds []*fsm.Command) {
 
 // watchEncryptionKeys posts which keys are needed, and keeps the warnings up to date.
 func (n *Node) watchEncryptionKeys(ctx context.Context) {
-	for lacked := false; !sleepUntilIntervalBoundary(ctx, watchKeysEvery); {
+	for lacked := false; !sleep.UntilBoundary(ctx, watchKeysEvery); {
 		_, needed := n.neededEncryptionKeys()
 		n.facts.keysNeeded.set(needed)
 		n.updateEncryptionWarnings()

@@ -79,7 +79,7 @@ func maxRecordsCreatedBy(cmds []*fsm.Command) (records uint64) {
 // hash, and ticks.
 func (n *Node) runExpirySweeps(ctx context.Context) {
 	checked := time.Now()
-	for !sleepUntilIntervalBoundary(ctx, sweepEvery) {
+	for !sleep.UntilBoundary(ctx, sweepEvery) {
 		if n.checkIsEstablishedLeader() != nil {
 			continue
 		}

@@ -6,6 +6,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/onced/onced/internal/sleep"
 )
 
 // A node without file descriptors goes on working over the connections that it has, so nobody
@@ -31,7 +33,7 @@ func (n *Node) hasFreeFileDescriptor() bool {
 // watchFileDescriptors records whether this node is out of file descriptors.
 func (n *Node) watchFileDescriptors(ctx context.Context) {
 	failed := 0
-	for !sleepUntilIntervalBoundary(ctx, descriptorsEvery) {
+	for !sleep.UntilBoundary(ctx, descriptorsEvery) {
 		failed++
 		if n.hasFreeFileDescriptor() {
 			failed = 0

@@ -13,6 +13,7 @@ import (
 	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // Whether this node's writes are decided. A leader that sends heartbeats proves nothing: they
@@ -120,7 +121,7 @@ func (n *Node) watchWriteProgress(ctx context.Context) {
 	index, quietSince, checked := n.fsm.lastAppliedIndex(), time.Now(), time.Now()
 	rejections := 0 // counted, not timed: a process that was paused has not been stuck
 
-	for !sleepUntilIntervalBoundary(ctx, progressEvery) {
+	for !sleep.UntilBoundary(ctx, progressEvery) {
 		if now := n.fsm.lastAppliedIndex(); now != index {
 			index, quietSince, rejections = now, time.Now(), 0
 		}

@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"time"
+
+	"github.com/onced/onced/internal/sleep"
 )
 
 // raft starts an election's timer before it stores term and vote, which takes up to twelve
@@ -57,7 +59,7 @@ func (n *Node) adaptElectionTimeout(ctx context.Context) {
 		if leader == "" {
 			every = fastTickEvery
 		}
-		if !n.sleepOrUntilLeaderChange(ctx, timeUntilIntervalBoundary(every), changed) {
+		if !n.sleepOrUntilLeaderChange(ctx, sleep.TimeToBoundary(every), changed) {
 			return
 		}
 	}

@@ -15,7 +15,7 @@ const handoverCheckEvery = 500 * time.Millisecond
 // leader hand over because of its health.
 func (n *Node) runHealthBasedHandover(ctx context.Context) {
 	var fitness health.HandoverTracker
-	for !sleepUntilIntervalBoundary(ctx, handoverCheckEvery) {
+	for !sleep.UntilBoundary(ctx, handoverCheckEvery) {
 		if fitness.Observe(n.healthView(), n.checkIsEstablishedLeader() == nil, handoverCheckEvery) &&
 			n.hasHandoverCandidate(ctx, fitness.BetterSuccessors) {
 			n.handOverToHealthierNode(ctx, fitness.BetterSuccessors)

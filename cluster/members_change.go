@@ -17,6 +17,7 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/sleep"
 )
 
 const (
@@ -44,7 +45,7 @@ func (n *Node) reconcileMembership(ctx context.Context) {
 		}
 		select {
 		case <-n.wakeMembership:
-		case <-time.After(timeUntilIntervalBoundary(memberCheckEvery)):
+		case <-time.After(sleep.TimeToBoundary(memberCheckEvery)):
 		case <-ctx.Done():
 			return
 		}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/internal/sleep"
 )
 
 const (
@@ -44,7 +46,7 @@ func newSpareConnDialer(host spareConnHost) *spareConnDialer {
 }
 
 func (d *spareConnDialer) run(ctx context.Context) {
-	for !sleepUntilIntervalBoundary(ctx, spareDialEvery) {
+	for !sleep.UntilBoundary(ctx, spareDialEvery) {
 		if term := d.host.termWithLeader(); term != d.term {
 			d.term, d.ledSince = term, time.Now()
 		}

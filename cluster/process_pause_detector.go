@@ -6,6 +6,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/onced/onced/internal/sleep"
 )
 
 const (
@@ -53,7 +55,7 @@ func (p *processPauseDetector) runIDSinceLastPause() uint64 {
 
 // run calls runIDSinceLastPause so often that only a pause leaves a gap.
 func (p *processPauseDetector) run(ctx context.Context) {
-	for !sleepUntilIntervalBoundary(ctx, fastTickEvery) {
+	for !sleep.UntilBoundary(ctx, fastTickEvery) {
 		p.runIDSinceLastPause()
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/sleep"
 )
 
 const (
@@ -94,7 +95,7 @@ func (c *replayedResponseCounter) takeOldest(limit int) (counts []*fsmpb.ReplayC
 
 // runReplayCountFlusher adds the counted replays through the log, about once a second.
 func (n *Node) runReplayCountFlusher(ctx context.Context) {
-	for !sleepUntilIntervalBoundary(ctx, flushReplaysEvery) {
+	for !sleep.UntilBoundary(ctx, flushReplaysEvery) {
 		n.proposeReplayCounts(ctx, n.replayCounter.keysPerFlush())
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/sleep"
 	"github.com/onced/onced/internal/timeouts"
 )
 
@@ -93,7 +94,7 @@ func (c *rollbackChecker) startPollingArchive() {
 func (c *rollbackChecker) startArchivePollerWithBackoff(longest time.Duration, urgent func() bool, read func(context.Context)) {
 	c.host.startTask(func(ctx context.Context) {
 		began := time.Now()
-		for last := began; !sleepUntilIntervalBoundary(ctx, archivePollMin) && !c.host.isHalted(); {
+		for last := began; !sleep.UntilBoundary(ctx, archivePollMin) && !c.host.isHalted(); {
 			if urgent() || time.Since(last) >= min(time.Since(began)/10, longest) {
 				read(ctx)
 				last = time.Now()

@@ -9,6 +9,7 @@ import (
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/sleep"
 	"github.com/onced/onced/internal/timeouts"
 )
 
@@ -48,7 +49,7 @@ func (c *rollbackChecker) trackUptimeWithQuorum(ctx context.Context) {
 		if c.uptime.get().IsPaused() && time.Since(seen) < downtimeAfter {
 			every = fastTickEvery // the first base waits for the end of the pause
 		}
-		ended = sleepUntilIntervalBoundary(ctx, every)
+		ended = sleep.UntilBoundary(ctx, every)
 		if time.Since(seen) >= downtimeAfter { // also if the whole machine was suspended
 			c.updateUptime(false, func(r history.Uptime) history.Uptime { return r.BeginPause(0) })
 		}

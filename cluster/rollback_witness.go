@@ -13,6 +13,7 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // witnessFile is where a node keeps what it knows of all nodes' disks. It is in the
@@ -189,7 +190,7 @@ func (c *rollbackChecker) askPeersForObjections(ctx context.Context) error {
 func (c *rollbackChecker) runLocalWitnessWriter(ctx context.Context) {
 	failed := false
 	for ended := false; !ended; {
-		ended = sleepUntilIntervalBoundary(ctx, pingEvery) // saves once more at the end
+		ended = sleep.UntilBoundary(ctx, pingEvery) // saves once more at the end
 		c.recordIndexesInWitness()
 		err := c.witness.save()
 		if err != nil && !failed {

@@ -18,6 +18,7 @@ import (
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/sleep"
 	"github.com/onced/onced/internal/timeouts"
 )
 
@@ -324,7 +325,7 @@ func (c *rollbackChecker) saveWitnessInBackupDir(ctx context.Context) error {
 // regular one up to date.
 func (c *rollbackChecker) runExternalWitnessSync(ctx context.Context, ext *externalWitnessFile) {
 	writes := func() bool { return ext.regular && c.host.raftStarted() }
-	for !sleepUntilIntervalBoundary(ctx, pingEvery) && (ext.regular || !ext.hasFinishedRollbackCheck()) {
+	for !sleep.UntilBoundary(ctx, pingEvery) && (ext.regular || !ext.hasFinishedRollbackCheck()) {
 		ext.failure.set(c.syncExternalWitness(ctx, ext, writes()))
 	}
 	if writes() {
@@ -336,7 +337,7 @@ func (c *rollbackChecker) runExternalWitnessSync(ctx context.Context, ext *exter
 
 // watchExternalWitnessFailures reports a file that fails or hangs. It makes no call to it.
 func (c *rollbackChecker) watchExternalWitnessFailures(ctx context.Context, ext *externalWitnessFile) {
-	for failed := false; !sleepUntilIntervalBoundary(ctx, pingEvery); {
+	for failed := false; !sleep.UntilBoundary(ctx, pingEvery); {
 		err := ext.failure.get()
 		if err == nil {
 			err = ext.guard.Overdue(fsguard.DefaultLimit)

@@ -18,6 +18,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // readyCheckStaying is the check that fails while callers should use other nodes.
@@ -291,7 +292,7 @@ func (n *Node) proposeOwnNodeInfo(ctx context.Context) {
 				}
 			}
 		}
-		if sleepUntilIntervalBoundary(ctx, every) {
+		if sleep.UntilBoundary(ctx, every) {
 			return
 		}
 	}
@@ -321,7 +322,7 @@ func (n *Node) syncIdentityFromState(ctx context.Context) {
 	for {
 		select {
 		case <-n.wakeIdentitySync:
-		case <-time.After(timeUntilIntervalBoundary(memberCheckEvery)):
+		case <-time.After(sleep.TimeToBoundary(memberCheckEvery)):
 		case <-ctx.Done():
 			return
 		}

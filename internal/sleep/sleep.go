@@ -16,3 +16,15 @@ func For(ctx context.Context, d time.Duration) error {
 	}
 	return ctx.Err()
 }
+
+// UntilBoundary waits for the next multiple of every, and reports whether ctx ended first.
+// All periodic work of a node shares these moments: waking an idle process costs more than
+// the work does.
+func UntilBoundary(ctx context.Context, every time.Duration) (ended bool) {
+	return For(ctx, TimeToBoundary(every)) != nil
+}
+
+// TimeToBoundary returns the time until the next multiple of every.
+func TimeToBoundary(every time.Duration) time.Duration {
+	return every - time.Duration(time.Now().UnixNano())%every
+}
