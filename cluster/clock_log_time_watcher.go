@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -35,7 +36,7 @@ type logTimeWatcher struct {
 	leadersPong func() *peerpb.Pong // nil unless another node leads and responds
 
 	// wait is that of this node, if it led. It is posted, so that the reply to a ping reads no log.
-	wait atomicValue[clockWait]
+	wait latest.Value[clockWait]
 
 	waitLoggedAt time.Time // zero: the leader does not wait
 	warnedOf     string    // the kind of the present warning
@@ -55,10 +56,10 @@ func newLogTimeWatcher(n *Node) *logTimeWatcher {
 func (w *logTimeWatcher) run(ctx context.Context) {
 	for every := fastTickEvery; !sleep.UntilBoundary(ctx, every); {
 		if anchored, _ := w.clock.isAnchored(); anchored {
-			w.wait.set(clockWait{})
+			w.wait.Set(clockWait{})
 			every = time.Second
 		} else {
-			w.wait.set(w.clock.waitBeforeFirstTimestamp(w.host.lastEntryTime()))
+			w.wait.Set(w.clock.waitBeforeFirstTimestamp(w.host.lastEntryTime()))
 		}
 		w.logWait(w.describeLeadersWait())
 		w.warnIfLogTimeIsOff()
@@ -70,7 +71,7 @@ func (w *logTimeWatcher) describeOwnWait() string {
 	if !w.host.isLeader() || w.host.checkIsEstablishedLeader() == nil {
 		return ""
 	}
-	return w.wait.get().describe()
+	return w.wait.Get().describe()
 }
 
 // describeLeadersWait describes the wait of the leader, whichever node that is, or returns "".

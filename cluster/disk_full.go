@@ -19,7 +19,7 @@ func (n *Node) describeFullDisks() string {
 	if n.nodesWithNearlyFullDisks() == "" {
 		return ""
 	}
-	full := n.facts.blockingDisks.get().Full
+	full := n.facts.blockingDisks.Get().Full
 	if full == "" && n.isLeader() && !n.hasDiskSpace() { // it cannot wait for the next post: its log would refuse the entry
 		return health.DescribeFullDisks(n.cfg.NodeID)
 	}

@@ -55,11 +55,11 @@ func (n *Node) watchDiskSpace(ctx context.Context) {
 			n.log.Info("the disk has free space again", "free", space.Free)
 		}
 		was = space.Short()
-		n.facts.disk.set(diskSpaceFacts{
+		n.facts.disk.Set(diskSpaceFacts{
 			freeSpace: freeSpaceFromProto[freeSpaceLevelToProto(space)], almostNearlyFull: space.Free <= space.Reserve()*5/4,
 			full: !n.hasDiskSpace(), lacksSnapshot: stuck.stuck,
 		})
-		n.facts.blockingDisks.set(n.healthView().BlockingDisks())
+		n.facts.blockingDisks.Set(n.healthView().BlockingDisks())
 	}
 }
 
@@ -90,7 +90,7 @@ func (t *snapshotDoesNotFitTracker) updateWarnings(lackedSpace bool, index uint6
 // nodesWithNearlyFullDisks names the nodes whose disks keep this leader from granting new claims, or
 // returns "".
 func (n *Node) nodesWithNearlyFullDisks() string {
-	short := n.facts.blockingDisks.get().NearlyFull
+	short := n.facts.blockingDisks.Get().NearlyFull
 	if short == "" && n.diskSpace().Short() {
 		return n.cfg.NodeID
 	}

@@ -59,7 +59,7 @@ func (n *Node) flagReservesIfEncryptionKeyMissing(cmds []*fsm.Command) {
 func (n *Node) watchEncryptionKeys(ctx context.Context) {
 	for lacked := false; !sleep.UntilBoundary(ctx, watchKeysEvery); {
 		_, needed := n.neededEncryptionKeys()
-		n.facts.keysNeeded.set(needed)
+		n.facts.keysNeeded.Set(needed)
 		n.updateEncryptionWarnings()
 		lacks := n.lacksCurrentEncryptionKey()
 		switch {
@@ -108,7 +108,7 @@ func (n *Node) encryptionWarnings() (warnings []idem.Warning) {
 	}
 
 	current := encryption.ID(n.fsm.encryptionKey.Load())
-	needed := n.facts.keysNeeded.get()
+	needed := n.facts.keysNeeded.Get()
 	if current == 0 && n.caughtUp.Load() {
 		warnings = append(warnings, idem.Warning{
 			Kind: "encryption_off", Summary: "encryption is off",

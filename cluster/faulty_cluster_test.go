@@ -297,7 +297,7 @@ func (fc *faultyCluster) assertLeaderUnchanged() {
 			fc.members[fc.leader].ID, fc.leaderTerm, term)
 	}
 	for _, n := range fc.runningNodes() {
-		if c := n.facts.findings.get().LastDrop; c != nil {
+		if c := n.facts.findings.Get().LastDrop; c != nil {
 			fc.t.Errorf("%s has dropped the leader %s (%s), want no drop", n.ID(), c.Leader, c.Why)
 		}
 	}

@@ -52,9 +52,9 @@ func (n *Node) dropLeaderIfUnhealthy(ctx context.Context, j *health.LeaderJudge,
 		Now: time.Now(), Passed: passed, FollowedLeader: now, Leads: n.isLeader(), LastDecidedIndex: proof,
 		Busy: max(n.syncs.elapsed(), n.applies.elapsed()), ElectionTimeout: n.cfg.electionTimeout(),
 		LeaderIndex: last.pong.GetAppliedIndex(), SharesBacklog: n.sharesLeadersApplyBacklog(last.pong),
-		WaitsForClocks: n.logTimeWatcher.wait.get().left > 0,
+		WaitsForClocks: n.logTimeWatcher.wait.Get().left > 0,
 	})
-	n.facts.findings.set(j.Findings)
+	n.facts.findings.Set(j.Findings)
 	switch {
 	case step == health.AskVoters && n.canElectNewLeader():
 		agreed, majority := n.pollVotersAboutLeader(ctx, now, func(v *peerpb.Verdict) bool { return v.Complains })
@@ -126,7 +126,7 @@ func (n *Node) serveLeaderAccusation(a *peerpb.Accuse) *peerpb.Response {
 		n.writeProgress.requestLeaderProbe()
 	}
 	if n.canElectNewLeader() {
-		v.Complains = n.facts.findings.get().HasComplaintAgainst(accused)
+		v.Complains = n.facts.findings.Get().HasComplaintAgainst(accused)
 		v.DoesWithout = v.Complains || !follows
 	}
 	return &peerpb.Response{Body: &peerpb.Response_Verdict{Verdict: v}}
@@ -135,7 +135,7 @@ func (n *Node) serveLeaderAccusation(a *peerpb.Accuse) *peerpb.Response {
 // dropLeader closes and refuses the leader's connections, so that raft elects another.
 func (n *Node) dropLeader(j *health.LeaderJudge, agreed []string) {
 	j.DropLeader()
-	n.facts.findings.set(j.Findings)
+	n.facts.findings.Set(j.Findings)
 	c := j.Dropped
 	n.net.CloseConnsFrom(c.Leader)
 	by := strings.Join(agreed, ", ")
@@ -149,5 +149,5 @@ func (n *Node) dropLeader(j *health.LeaderJudge, agreed []string) {
 func (n *Node) acceptDroppedLeaderAgain(j *health.LeaderJudge, why string) {
 	n.log.Info("listening to the dropped leader again", "leader", j.Dropped.Leader, "reason", why)
 	j.EndDrop()
-	n.facts.findings.set(j.Findings)
+	n.facts.findings.Set(j.Findings)
 }

@@ -131,7 +131,7 @@ func TestTheLeaderIsNotDroppedIfPeersAreTooOldToAgree(t *testing.T) {
 		fc.blockInboundConnections(fc.leader)
 		fc.assertKeepsGranting(health.DropFor, fc.leader)
 		fc.assertLeaderUnchanged()
-		if fc.nodes[fc.nthFollowerIndex(1)].facts.findings.get().Complaint == nil {
+		if fc.nodes[fc.nthFollowerIndex(1)].facts.findings.Get().Complaint == nil {
 			t.Error("the follower has no complaint about its unreachable leader, so it never asked to drop it")
 		}
 	})
@@ -206,13 +206,13 @@ func TestALeaderThatAloneHasABacklogIsDropped(t *testing.T) {
 func (fc *faultyCluster) awaitLeaderDropped(i int) *health.Complaint {
 	fc.t.Helper()
 	findings := &fc.nodes[i].facts.findings
-	before := findings.get().LastDrop
-	for end := time.Now().Add(time.Minute); findings.get().LastDrop == before; time.Sleep(10 * time.Millisecond) {
+	before := findings.Get().LastDrop
+	for end := time.Now().Add(time.Minute); findings.Get().LastDrop == before; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			fc.t.Fatal("the follower has not dropped its faulty leader within a minute")
 		}
 	}
-	return findings.get().LastDrop
+	return findings.Get().LastDrop
 }
 
 // The leader's port opens just after the drop, and the other follower dies.

@@ -23,7 +23,7 @@ func (n *Node) describeOwnStall() string {
 
 // whyLeaderWasDropped returns why this node has dropped the node id as leader, if no pong has come from it since.
 func (n *Node) whyLeaderWasDropped(id string) string {
-	dropped := n.facts.findings.get().LastDrop
+	dropped := n.facts.findings.Get().LastDrop
 	last, _ := n.peers.lastPong(id)
 	if dropped == nil || dropped.Leader != id || !last.at.Before(dropped.At) {
 		return ""

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -17,27 +18,15 @@ import (
 // this node are posted by the goroutines that find them, so that a view waits for no disk and
 // for no lock of the state.
 
-// atomicValue holds the latest value from one source. It is zero until the first set.
-type atomicValue[T any] struct{ last atomic.Pointer[T] }
-
-func (v *atomicValue[T]) set(value T) { v.last.Store(&value) }
-
-func (v *atomicValue[T]) get() (value T) {
-	if last := v.last.Load(); last != nil {
-		value = *last
-	}
-	return value
-}
-
 // ownNodeHealthFacts is what the watchers of this node have posted.
 type ownNodeHealthFacts struct {
-	disk             atomicValue[diskSpaceFacts]       // by watchDiskSpace
-	blockingDisks    atomicValue[health.BlockingDisks] // the same; proposals read it, and build no view
-	keysNeeded       atomicValue[[]fsm.EncryptionKey]  // by watchEncryptionKeys
-	findings         atomicValue[health.Findings]      // by watchWriteProgress
-	outOfDescriptors atomic.Bool                       // by watchFileDescriptors
-	snapshotRefused  atomic.Bool                       // a leader has offered a snapshot to this full disk
-	outgrowsDisk     atomic.Bool                       // by watchGrowth
+	disk             latest.Value[diskSpaceFacts]       // by watchDiskSpace
+	blockingDisks    latest.Value[health.BlockingDisks] // the same; proposals read it, and build no view
+	keysNeeded       latest.Value[[]fsm.EncryptionKey]  // by watchEncryptionKeys
+	findings         latest.Value[health.Findings]      // by watchWriteProgress
+	outOfDescriptors atomic.Bool                        // by watchFileDescriptors
+	snapshotRefused  atomic.Bool                        // a leader has offered a snapshot to this full disk
+	outgrowsDisk     atomic.Bool                        // by watchGrowth
 }
 
 // diskSpaceFacts is about the data disk of this node.
@@ -94,7 +83,7 @@ func (n *Node) healthViewForTransfer() health.View {
 }
 
 func (n *Node) ownHealth() health.Member {
-	disk := n.facts.disk.get()
+	disk := n.facts.disk.Get()
 	return health.Member{
 		Responds: true, Halted: n.isHalted(), Index: n.fsm.lastAppliedIndex(), AvoidsLeading: n.cfg.AvoidLeading,
 		FreeSpace: disk.freeSpace, AlmostNearlyFull: disk.almostNearlyFull, Full: disk.full,
@@ -133,7 +122,7 @@ var freeSpaceFromProto = map[peerpb.Room]health.FreeSpace{
 // missingOlderEncryptionKeys returns the older encryption keys that responses need, and that a node lacks.
 func (n *Node) missingOlderEncryptionKeys(has func(id uint64) bool) (missing []uint64) {
 	current := n.fsm.encryptionKey.Load()
-	for _, k := range n.facts.keysNeeded.get() {
+	for _, k := range n.facts.keysNeeded.Get() {
 		if k.ID != current && !has(k.ID) {
 			missing = append(missing, k.ID)
 		}

@@ -102,7 +102,7 @@ type nodeAsTransportHost struct {
 }
 
 func (h nodeAsTransportHost) Refuses(id string) string {
-	c := h.node.facts.findings.get().Dropped
+	c := h.node.facts.findings.Get().Dropped
 	if c == nil || c.Leader != id {
 		return ""
 	}

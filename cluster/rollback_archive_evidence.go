@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/history"
@@ -27,9 +28,9 @@ const (
 
 // archiveRollbackEvidence is what a node has found in its archive about its own data.
 type archiveRollbackEvidence struct {
-	evidence atomicValue[history.Archive]
-	failure  atomicValue[error] // of the last read
-	emptied  atomic.Bool        // the node had archived there, and its objects were gone at this start
+	evidence latest.Value[history.Archive]
+	failure  latest.Value[error] // of the last read
+	emptied  atomic.Bool         // the node had archived there, and its objects were gone at this start
 
 	mu         sync.Mutex    // held during a read
 	start      history.Start // this one
@@ -54,7 +55,7 @@ func (c *rollbackChecker) readArchiveEvidenceAtStart(ctx context.Context) {
 	if bookmark <= c.archive.start.Has {
 		c.archive.start.After = bookmark
 	}
-	c.archive.evidence.set(history.Archive{Unread: true})
+	c.archive.evidence.Set(history.Archive{Unread: true})
 
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 	defer cancel()
@@ -78,7 +79,7 @@ func (id nodeIdentity) archiveOwner() archive.Owner {
 
 // startPollingArchive starts the goroutines that read the archive until the node closes.
 func (c *rollbackChecker) startPollingArchive() {
-	urgent := func() bool { return c.archive.evidence.get().Unread || c.mayHaveMissedSuccessorCluster() }
+	urgent := func() bool { return c.archive.evidence.Get().Unread || c.mayHaveMissedSuccessorCluster() }
 	c.startArchivePollerWithBackoff(archivePollMax, urgent, func(ctx context.Context) {
 		// archiveReadWarnings reports a failure.
 		if c.haltIfArchiveShowsRollback(ctx) == nil && c.haltIfArchiveShowsSuccessor(ctx) == nil &&
@@ -116,15 +117,15 @@ func (c *rollbackChecker) haltIfArchiveShowsRollback(ctx context.Context) error 
 func (c *rollbackChecker) refreshArchiveEvidence(ctx context.Context) error {
 	c.archive.mu.Lock()
 	defer c.archive.mu.Unlock()
-	e := c.archive.evidence.get()
+	e := c.archive.evidence.Get()
 	if e.Loss != (history.Loss{}) {
 		return nil
 	}
 	var err error
 	e.Loss, err = c.findLogLossInArchive(ctx, e.Unread)
 	e.Unread = e.Unread && (err != nil || e.Loss != history.Loss{})
-	c.archive.evidence.set(e)
-	c.archive.failure.set(err)
+	c.archive.evidence.Set(e)
+	c.archive.failure.Set(err)
 	return err
 }
 
@@ -182,7 +183,7 @@ func largestLogLoss(start history.Start, names []archive.Name) (largest history.
 // checkBeforeArchiveWrite holds back every object until the archive has been read. So whatever a read finds
 // after the end of the data was written before, and old data never gives the archive a second history.
 func (c *rollbackChecker) checkBeforeArchiveWrite(ctx context.Context, name archive.Name) error {
-	if c.archive.evidence.get().Unread {
+	if c.archive.evidence.Get().Unread {
 		if err := c.haltIfArchiveShowsRollback(ctx); err != nil {
 			return err
 		}
@@ -205,9 +206,9 @@ func (c *rollbackChecker) archiveWarnings() []idem.Warning {
 // archiveReadWarnings returns what an operator must know about the reads of the archive. It waits for nothing.
 func (c *rollbackChecker) archiveReadWarnings() []idem.Warning {
 	location := c.cfg.Archive.Target
-	err := c.archive.failure.get()
+	err := c.archive.failure.Get()
 	if err == nil {
-		err = c.family.failure.get()
+		err = c.family.failure.Get()
 	}
 	if err != nil && c.decideFromEvidence(false).Unverified {
 		return []idem.Warning{{

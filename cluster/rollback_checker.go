@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/history"
 )
@@ -79,7 +80,7 @@ type rollbackChecker struct {
 	family  otherClustersInArchive
 
 	// The identity has the uptime too, but a full disk must not make the node forget a pause.
-	uptime   atomicValue[history.Uptime]
+	uptime   latest.Value[history.Uptime]
 	uptimeMu sync.Mutex // orders its changes
 }
 
@@ -114,7 +115,7 @@ func (c *rollbackChecker) checkStoredEvidence(ctx context.Context) error {
 	if self.Initialised && decision.Action == history.Serve && decision.Reason != "" {
 		c.log.Warn(decision.Reason)
 	}
-	c.uptime.set(self.Uptime)
+	c.uptime.Set(self.Uptime)
 	c.waiting.Store(self.Initialised && decision.Action == history.Wait)
 	return nil
 }

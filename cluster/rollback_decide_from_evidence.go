@@ -23,14 +23,14 @@ func (c *rollbackChecker) decideFromEvidence(vouched bool) history.Decision {
 	e := history.Evidence{
 		NodeID: self.NodeID, Index: self.Progress, Running: c.host.raftStarted(),
 		OthersAreMajority: self.otherVotersAreMajority(),
-		Remembered:        history.Loss(self.OldCopy), Archive: c.archive.evidence.get(),
-		Family: c.family.evidence.get(), Vouched: vouched,
+		Remembered:        history.Loss(self.OldCopy), Archive: c.archive.evidence.Get(),
+		Family: c.family.evidence.Get(), Vouched: vouched,
 		Disposable: c.cfg.WitnessDisposable, TrustedIndex: c.cfg.TrustedIndex,
 		// The file in the data directory goes back with the data, so it can object, but clears nothing.
 		Witnesses: []history.Witness{{State: history.New, Loss: c.localWitnessLoss}},
 	}
 	for _, ext := range c.externalWitnesses {
-		e.Witnesses = append(e.Witnesses, ext.evidence.get())
+		e.Witnesses = append(e.Witnesses, ext.evidence.Get())
 	}
 	return history.Decide(e)
 }

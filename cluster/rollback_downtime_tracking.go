@@ -27,9 +27,9 @@ const (
 func (c *rollbackChecker) updateUptime(store bool, change func(history.Uptime) history.Uptime) {
 	c.uptimeMu.Lock()
 	defer c.uptimeMu.Unlock()
-	was := c.uptime.get()
+	was := c.uptime.Get()
 	r := change(was)
-	c.uptime.set(r)
+	c.uptime.Set(r)
 	if store || r.LastPause() != was.LastPause() || r.Archived != was.Archived || !slices.Equal(r.Outlived, was.Outlived) {
 		c.updateIdentityOrWarn(func(id *nodeIdentity) { id.Uptime = r })
 	}
@@ -46,7 +46,7 @@ func (c *rollbackChecker) trackUptimeWithQuorum(ctx context.Context) {
 	seen, stored := time.Now(), time.Now()
 	for ended := false; !ended; {
 		every := time.Second
-		if c.uptime.get().IsPaused() && time.Since(seen) < downtimeAfter {
+		if c.uptime.Get().IsPaused() && time.Since(seen) < downtimeAfter {
 			every = fastTickEvery // the first base waits for the end of the pause
 		}
 		ended = sleep.UntilBoundary(ctx, every)
@@ -105,7 +105,7 @@ func (c *rollbackChecker) uptimeForPeers() *peerpb.Runs {
 	if c == nil || !c.hasArchive() {
 		return nil
 	}
-	return uptimeToProto(c.uptime.get())
+	return uptimeToProto(c.uptime.Get())
 }
 
 func uptimeToProto(r history.Uptime) *peerpb.Runs {

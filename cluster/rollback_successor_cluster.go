@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -35,11 +36,11 @@ type restoredClusterForkPoint struct {
 
 // otherClustersInArchive is what a node has found out about the other clusters.
 type otherClustersInArchive struct {
-	evidence     atomicValue[history.Family]
-	failure      atomicValue[error]
-	listed       atomicValue[history.Clusters] // at the last read
-	ends         atomicValue[history.Clusters] // with where each ends; by scanOtherClustersInArchive
-	checkedPause atomicValue[history.Pause]    // the last that had ended before a read began
+	evidence     latest.Value[history.Family]
+	failure      latest.Value[error]
+	listed       latest.Value[history.Clusters] // at the last read
+	ends         latest.Value[history.Clusters] // with where each ends; by scanOtherClustersInArchive
+	checkedPause latest.Value[history.Pause]    // the last that had ended before a read began
 
 	mu         sync.Mutex // held during a read
 	announceMu sync.Mutex // held during writeClusterAncestryToArchive
@@ -71,8 +72,8 @@ func (c *rollbackChecker) checkRelatedClustersAtStart(ctx context.Context) error
 	var err error
 	switch {
 	case !c.hasArchive():
-	case c.archive.evidence.get().Unread:
-		err = c.archive.failure.get() // the start has waited for it once
+	case c.archive.evidence.Get().Unread:
+		err = c.archive.failure.Get() // the start has waited for it once
 	default:
 		limited, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 		defer cancel()
@@ -86,7 +87,7 @@ func (c *rollbackChecker) checkRelatedClustersAtStart(ctx context.Context) error
 func (c *rollbackChecker) haltIfArchiveShowsSuccessor(ctx context.Context) error {
 	c.family.mu.Lock()
 	defer c.family.mu.Unlock()
-	pause, known := c.uptime.get().LastPause(), c.id.get().ClusterID != ""
+	pause, known := c.uptime.Get().LastPause(), c.id.get().ClusterID != ""
 	listed, failure := archive.ReadFamily(ctx, c.cfg.Archive.Target)
 	c.updateRelatedClustersEvidence(ctx, listed, failure)
 	if ctx.Err() != nil {
@@ -96,15 +97,15 @@ func (c *rollbackChecker) haltIfArchiveShowsSuccessor(ctx context.Context) error
 		return err
 	}
 	if failure == nil && pause.To != 0 && known {
-		c.family.checkedPause.set(pause)
+		c.family.checkedPause.Set(pause)
 	}
 	return failure
 }
 
 // mayHaveMissedSuccessorCluster reports whether a successor may have been made that no read of the family has seen.
 func (c *rollbackChecker) mayHaveMissedSuccessorCluster() bool {
-	last := c.uptime.get().LastPause()
-	return last.To == 0 || last != c.family.checkedPause.get()
+	last := c.uptime.Get().LastPause()
+	return last.To == 0 || last != c.family.checkedPause.Get()
 }
 
 // updateRelatedClustersEvidence posts the evidence of a listing, and of the successors that the node
@@ -114,7 +115,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 	self := c.id.get()
 	f := history.Family{
 		Unread:  failure != nil && c.mayHaveMissedSuccessorCluster(),
-		Own:     c.uptime.get(),
+		Own:     c.uptime.Get(),
 		Ignored: c.cfg.IgnoredSuccessors,
 	}
 	f.Births = listed.PossibleSuccessors(self.asArchiveCluster())
@@ -148,10 +149,10 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 		c.updateIdentityOrWarn(func(id *nodeIdentity) { id.Successors = nil })
 	}
 
-	c.family.evidence.set(f)
-	c.family.failure.set(failure)
+	c.family.evidence.Set(f)
+	c.family.failure.Set(failure)
 	if failure == nil {
-		c.family.listed.set(listed)
+		c.family.listed.Set(listed)
 	}
 }
 
@@ -163,7 +164,7 @@ func (c *rollbackChecker) writeClusterAncestryToArchive(ctx context.Context) err
 	if len(self.Ancestors) == 0 {
 		return nil
 	}
-	listed := c.family.listed.get().Get(self.ID)
+	listed := c.family.listed.Get().Get(self.ID)
 	if self.Date == 0 && listed.Date != 0 {
 		self.Date, self.Fork, c.family.announced = listed.Date, listed.Fork, false
 	}
@@ -197,13 +198,13 @@ func (c *rollbackChecker) scanOtherClustersInArchive(ctx context.Context) {
 		clusters, err = restore.ScanNewest(ctx, c.cfg.Archive.Target)
 	}
 	if err == nil { // otherwise archiving fails too, and warns
-		c.family.ends.set(restore.WithEnds(c.family.listed.get(), clusters))
+		c.family.ends.Set(restore.WithEnds(c.family.listed.Get(), clusters))
 	}
 }
 
 // sharedArchiveWarnings names the other clusters that write to the archive. It waits for nothing.
 func (c *rollbackChecker) sharedArchiveWarnings() (warnings []idem.Warning) {
-	self, uptime := c.id.get().asArchiveCluster(), c.uptime.get()
+	self, uptime := c.id.get().asArchiveCluster(), c.uptime.Get()
 	if uptime.IsPaused() || self.ID == "" {
 		return nil
 	}
@@ -213,7 +214,7 @@ func (c *rollbackChecker) sharedArchiveWarnings() (warnings []idem.Warning) {
 		began = uptime.Pauses[0].To
 	}
 	var relatives, unrelated []string
-	all := slices.Concat(c.family.listed.get(), c.family.ends.get())
+	all := slices.Concat(c.family.listed.Get(), c.family.ends.Get())
 	for _, rival := range all.OtherActiveClusters(self.ID, began, fsm.TimeOf(c.cfg.Wall())) {
 		if all.Get(rival.ID).IsRelatedTo(self) {
 			relatives = append(relatives, rival.ID)

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/fsowner"
@@ -46,9 +47,9 @@ type externalWitnessFile struct {
 	guard           fsguard.Guard
 
 	uncheckedSince atomic.Uint64 // where the data ended at the first start that the recorded file has not checked
-	evidence       atomicValue[history.Witness]
+	evidence       latest.Value[history.Witness]
 	readFailed     atomic.Bool // a read has failed, or has not returned within the limit
-	failure        atomicValue[error]
+	failure        latest.Value[error]
 
 	mu            sync.Mutex // held during a read and its write; nothing that serves callers waits for it
 	indexStoredAt time.Time  // of history.WitnessRecord.Index
@@ -56,7 +57,7 @@ type externalWitnessFile struct {
 
 // hasFinishedRollbackCheck reports whether the file has shown all that it can about this start.
 func (ext *externalWitnessFile) hasFinishedRollbackCheck() bool {
-	state := ext.evidence.get().State
+	state := ext.evidence.Get().State
 	return state == history.Compared || state == history.New
 }
 
@@ -98,7 +99,7 @@ func (c *rollbackChecker) openExternalWitnesses(ctx context.Context, self nodeId
 		limited, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 		_, _, err := c.checkExternalWitness(limited, ext)
 		cancel()
-		ext.failure.set(err)
+		ext.failure.Set(err)
 	}
 }
 
@@ -116,7 +117,7 @@ func (c *rollbackChecker) checkExternalWitness(
 	}
 	w.Regular = ext.regular
 	if w.Loss != (history.Loss{}) {
-		ext.evidence.set(w)
+		ext.evidence.Set(w)
 		return nil, w.State, &OldCopyError{c.cfg.NodeID, w.Loss.Had, w.Loss.Has}
 	}
 
@@ -131,8 +132,8 @@ func (c *rollbackChecker) checkExternalWitness(
 			return nil, w.State, err
 		}
 	}
-	if !ext.hasFinishedRollbackCheck() && ext.evidence.get().Loss == (history.Loss{}) {
-		ext.evidence.set(w)
+	if !ext.hasFinishedRollbackCheck() && ext.evidence.Get().Loss == (history.Loss{}) {
+		ext.evidence.Set(w)
 	}
 	return found, w.State, err
 }
@@ -176,7 +177,7 @@ func (c *rollbackChecker) readExternalWitness(
 	}
 
 	// Once the node runs, members that join may write backups there too.
-	early := !ext.hasFinishedRollbackCheck() && (!c.host.raftStarted() || ext.evidence.get().State == history.Failing)
+	early := !ext.hasFinishedRollbackCheck() && (!c.host.raftStarted() || ext.evidence.Get().State == history.Failing)
 	if ext.source == sourceBackupDir && !file.Current && early && ext.wroteAllBackups && c.cfg.NewestBackup != nil {
 		backedUp, err := fsguard.Get(ctx, &ext.guard, c.cfg.BackupDir, c.cfg.NewestBackup)
 		if fsguard.IsInconclusive(err) {
@@ -260,7 +261,7 @@ func (c *rollbackChecker) adoptExternalWitness(
 	c.uncheckedMu.Lock()
 	defer c.uncheckedMu.Unlock()
 	left := ext.uncheckedSince.Load()
-	if ext.evidence.get().State == history.Compared {
+	if ext.evidence.Get().State == history.Compared {
 		left = self.Progress
 	}
 	err := c.id.update(func(id *nodeIdentity) {
@@ -272,7 +273,7 @@ func (c *rollbackChecker) adoptExternalWitness(
 	}
 
 	ext.uncheckedSince.Store(self.Progress)
-	ext.evidence.set(history.Witness{State: history.Compared, Regular: ext.regular})
+	ext.evidence.Set(history.Witness{State: history.Compared, Regular: ext.regular})
 	ext.indexStoredAt = time.Time{}
 	return nil
 }
@@ -326,7 +327,7 @@ func (c *rollbackChecker) saveWitnessInBackupDir(ctx context.Context) error {
 func (c *rollbackChecker) runExternalWitnessSync(ctx context.Context, ext *externalWitnessFile) {
 	writes := func() bool { return ext.regular && c.host.raftStarted() }
 	for !sleep.UntilBoundary(ctx, pingEvery) && (ext.regular || !ext.hasFinishedRollbackCheck()) {
-		ext.failure.set(c.syncExternalWitness(ctx, ext, writes()))
+		ext.failure.Set(c.syncExternalWitness(ctx, ext, writes()))
 	}
 	if writes() {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), witnessStopTimeout)
@@ -338,7 +339,7 @@ func (c *rollbackChecker) runExternalWitnessSync(ctx context.Context, ext *exter
 // watchExternalWitnessFailures reports a file that fails or hangs. It makes no call to it.
 func (c *rollbackChecker) watchExternalWitnessFailures(ctx context.Context, ext *externalWitnessFile) {
 	for failed := false; !sleep.UntilBoundary(ctx, pingEvery); {
-		err := ext.failure.get()
+		err := ext.failure.Get()
 		if err == nil {
 			err = ext.guard.Overdue(fsguard.DefaultLimit)
 		}

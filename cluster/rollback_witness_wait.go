@@ -136,7 +136,7 @@ func (c *rollbackChecker) storeIndexForUncheckedWitnesses() error {
 		paths := map[string]string{}
 		for _, ext := range c.externalWitnesses {
 			paths[ext.source] = ext.path
-			if ext.evidence.get().State != history.Compared {
+			if ext.evidence.Get().State != history.Compared {
 				id.Unchecked = withMapEntry(id.Unchecked, ext.source, ext.uncheckedSince.Load())
 			}
 		}
