@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/onced/onced/cluster/internal/raftlogger"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/lab/nodetest"
@@ -69,7 +70,7 @@ func newHandshakeOnlyNodes(t *testing.T, count int, initialised bool) []*handsha
 
 func (n *handshakeOnlyNode) open() {
 	n.handshakes = &handshakeHandler{cfg: n.cfg, id: n.id}
-	n.net = transport.Open(n.cfg.transportConfig(), stubFollower{n.handshakes}, n.cfg.Logger, newHclogToSlogAdapter(n.cfg.Logger))
+	n.net = transport.Open(n.cfg.transportConfig(), stubFollower{n.handshakes}, n.cfg.Logger, raftlogger.New(n.cfg.Logger))
 }
 
 func (n *handshakeOnlyNode) addr() string { return n.cfg.PeerAdvertise }
@@ -262,7 +263,7 @@ func FuzzPeerConn(f *testing.F) {
 			t.Fatal(err)
 		}
 		n := transport.Open(cfg.transportConfig(), stubFollower{&handshakeHandler{cfg: cfg, id: id}},
-			cfg.Logger, newHclogToSlogAdapter(cfg.Logger))
+			cfg.Logger, raftlogger.New(cfg.Logger))
 		n.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
 
 		near, far := net.Pipe()

@@ -317,3 +317,12 @@ func (bareRaftFSM) StoreConfiguration(uint64, raft.Configuration) {}
 func (f bareRaftFSM) Snapshot() (raft.FSMSnapshot, error)         { return f, nil }
 func (bareRaftFSM) Persist(sink raft.SnapshotSink) error          { return sink.Close() }
 func (bareRaftFSM) Release()                                      {}
+
+// noopFSM is a state machine that stores nothing.
+type noopFSM struct{}
+
+func (noopFSM) Apply(*raft.Log) any { return nil }
+
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
+
+func (noopFSM) Restore(io.ReadCloser) error { return nil }

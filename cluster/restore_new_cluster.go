@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/raftlogger"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -402,7 +403,7 @@ func (r Reseed) withOfflineStore(dir string, f func(*storage.Store) error) error
 	done := make(chan error, 1)
 	go func() {
 		s, err := storage.Open(storage.Options{
-			Dir: dir, Logger: r.Logger, RaftLogger: newHclogToSlogAdapter(r.Logger),
+			Dir: dir, Logger: r.Logger, RaftLogger: raftlogger.New(r.Logger),
 			StallAfter: time.Hour, // nobody waits for this disk
 			OnDamage: func(err error) {
 				select {

@@ -1,4 +1,5 @@
-package cluster
+// Package raftlogger writes the log lines of raft, which uses hclog, to slog. It has no goroutine and no lock.
+package raftlogger
 
 import (
 	"context"
@@ -12,9 +13,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// newHclogToSlogAdapter returns one logger for raft, its transport and its snapshot store, which
+// New returns one logger for raft, its transport and its snapshot store, which
 // writes to slog. Without it, each of them writes DEBUG lines to standard error.
-func newHclogToSlogAdapter(l *slog.Logger) hclog.Logger {
+func New(l *slog.Logger) hclog.Logger {
 	h := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 	h.RegisterSink(slogSink{l})
 	return h

@@ -1,4 +1,4 @@
-package cluster
+package raftlogger
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ import (
 func TestHclogAdapterPassesLevelsAndFieldsToSlog(t *testing.T) {
 	t.Parallel()
 	var buf bytes.Buffer
-	l := newHclogToSlogAdapter(slog.New(slog.NewTextHandler(&buf, nil)))
+	l := New(slog.New(slog.NewTextHandler(&buf, nil)))
 	l.Named("transport").With("peer", "n2").Warn("slow", "error", errors.New("late"), "servers", hclog.Fmt("%d of %d", 2, 3), "odd")
 	l.Debug("not wanted at this level")
 	l.Error("not wanted at a stop", "error", &net.OpError{Op: "read", Err: net.ErrClosed})
@@ -37,7 +37,7 @@ func TestRaftWarnReachesSlog(t *testing.T) {
 	t.Parallel()
 	var buf testio.Buffer
 	c := raft.DefaultConfig()
-	c.LocalID, c.Logger = "n1", newHclogToSlogAdapter(slog.New(slog.NewTextHandler(&buf, nil)))
+	c.LocalID, c.Logger = "n1", New(slog.New(slog.NewTextHandler(&buf, nil)))
 	_, inner := raft.NewInmemTransport("")
 	mem := raft.NewInmemStore()
 	r, err := raft.NewRaft(c, noopFSM{}, mem, mem, raft.NewInmemSnapshotStore(), struct{ raft.Transport }{inner})
