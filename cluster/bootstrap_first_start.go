@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/transport"
-	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -191,46 +189,6 @@ func (h *handshakeHandler) pollMembersForBootstrap(
 	})
 	found.ready = err == nil
 	return found, err
-}
-
-// checkHelloReplyBeforeBootstrap checks the reply of member m to a node that has not started. It
-// returns nil if m does not object. The other side checks too, but a start must not
-// depend on the opinion of another version.
-func checkHelloReplyBeforeBootstrap(self nodeIdentity, m Member, r *peerpb.HelloReply) *handshakeRefusal {
-	if why := checkHelloReply(self, m.ID, r); why != nil {
-		return why
-	}
-	if r.Initialised {
-		if r.KnownInstance == "" {
-			return newFatalHandshakeRefusal("%s is in a cluster that does not know %s: "+
-				"run onced node add %[2]s=HOST, which creates its join token", m.ID, self.NodeID)
-		}
-		if r.KnownInstance != self.Instance {
-			return newWrongDiskRefusal(self.NodeID)
-		}
-	}
-	if !slices.ContainsFunc(r.Members, func(p *peerpb.Member) bool { return p.GetId() == self.NodeID }) {
-		return newFatalHandshakeRefusal("the cluster list of %s does not name %s: "+
-			"make --cluster the same on all nodes", m.ID, self.NodeID)
-	}
-	return checkMemberListsMatch(self, m.ID, r.Members)
-}
-
-// checkRaftStateNotLost returns an error if a node with this identity must not start on what
-// its storage holds. An emptied directory opens as a new one: on a node that has
-// started before, that is lost data, not a first start. The exception is a node that
-// was admitted and then killed before the leader had sent it anything. It has no data
-// yet. It gets a vote only once it has, and is no longer Joining then.
-func checkRaftStateNotLost(id nodeIdentity, hasState bool) error {
-	if id.Initialised && !id.Joining && !hasState {
-		return newEmptiedLogError(id.NodeID)
-	}
-	return nil
-}
-
-func newEmptiedLogError(nodeID string) error {
-	return storage.Refusef("%s has started before, but its %s is empty. Put the old disk back. If it is lost: %s",
-		nodeID, storage.LogDir, storage.SeeDamaged)
 }
 
 // FirstCredential is the name of the credential for Config.FirstToken.

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/onced/onced/cluster/peerpb"
@@ -125,11 +124,4 @@ func (n *Node) FirstToken() []byte { return n.cfg.FirstToken }
 func (n *Node) newNotBootstrappedError() error {
 	why, _ := n.startupWait.Load().(string)
 	return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
-}
-
-// hasNeverStarted reports whether dir belongs to a node that has only waited for its first
-// start. Such a node has never voted and has no records, so a restore may replace it.
-func hasNeverStarted(dir string) bool {
-	id, err := readIdentity(filepath.Join(dir, identityFile))
-	return err == nil && !id.Initialised
 }

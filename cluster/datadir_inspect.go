@@ -25,5 +25,5 @@ func InspectDataDir(dataDir, version string) (Standing, error) {
 			return standing, err
 		}
 	}
-	return standing, Config{DataDir: dataDir, Version: version, level: fsm.Level}.checkDataFeatureLevel()
+	return standing, checkDataFeatureLevel(dataDir, version, fsm.Level)
 }

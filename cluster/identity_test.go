@@ -27,7 +27,7 @@ func mustOpenIdentity(t *testing.T, dir, nodeID string) *identityStore {
 // assertHaltError checks for a *HaltError of one line with this code and text.
 func assertHaltError(t testing.TB, err error, code int, what string) {
 	t.Helper()
-	var h *HaltError
+	var h *storage.HaltError
 	if !errors.As(err, &h) {
 		t.Fatalf("got %v, want a HaltError that says %q", err, what)
 	}
@@ -127,7 +127,7 @@ func TestIdentityRefusesForeignOrIncompleteData(t *testing.T) {
 	t.Run("another node's directory", func(t *testing.T) {
 		dir := t.TempDir()
 		mustOpenIdentity(t, dir, "n1")
-		assertHaltError(t, open(dir, "n2"), ExitRefused, "belongs to node n1, not to n2")
+		assertHaltError(t, open(dir, "n2"), storage.ExitRefused, "belongs to node n1, not to n2")
 	})
 
 	t.Run("data without an identity", func(t *testing.T) {
@@ -136,7 +136,7 @@ func TestIdentityRefusesForeignOrIncompleteData(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte("x"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			assertHaltError(t, open(dir, "n1"), ExitRefused, "holds "+name+" but no identity.json")
+			assertHaltError(t, open(dir, "n1"), storage.ExitRefused, "holds "+name+" but no identity.json")
 			if _, err := os.Stat(filepath.Join(dir, identityFile)); err == nil {
 				t.Fatal("the refused start has created an identity file")
 			}
@@ -169,7 +169,7 @@ func TestIdentityRefusesForeignOrIncompleteData(t *testing.T) {
 
 	t.Run("initialised, nothing stored", func(t *testing.T) {
 		id := nodeIdentity{NodeID: "n2", Initialised: true}
-		assertHaltError(t, checkRaftStateNotLost(id, false), ExitRefused, "n2 has started before, but its log is empty")
+		assertHaltError(t, checkRaftStateNotLost(id, false), storage.ExitRefused, "n2 has started before, but its log is empty")
 		for _, ok := range []error{
 			checkRaftStateNotLost(id, true),
 			checkRaftStateNotLost(nodeIdentity{}, false),
@@ -209,7 +209,7 @@ func TestIdentityFileDamageIsDetected(t *testing.T) {
 				what, at, cmp.Diff(want, got.get()))
 		}
 		if err != nil {
-			assertHaltError(t, err, ExitRefused, "is damaged")
+			assertHaltError(t, err, storage.ExitRefused, "is damaged")
 		}
 	}
 

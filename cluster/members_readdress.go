@@ -18,21 +18,11 @@ import (
 // raft then reads its earlier configurations with those. Votes are counted by id, so this changes no
 // majority, and neither the log nor the state is rewritten.
 
-// addressOverrides is what Readdress has left in the identity.
-type addressOverrides struct {
-	Addresses map[string]string `json:"addresses"` // by node id
-	// UpTo is where the log ended at the next start; 0: there was none yet. Later configurations
-	// are left as they are, so that a node can move again.
-	UpTo uint64 `json:"upTo,omitzero"`
-	// Logged means that this node has put the addresses into the log, as leader.
-	Logged bool `json:"logged,omitzero"`
-}
-
 // Readdress makes the stopped node in dataDir contact the members at their addresses in list.
 // approve sees the node's standing, and the members as they would be. If it returns an error,
 // nothing changes.
 func Readdress(dataDir string, list []Member, approve func(own Standing, next []Member) error) error {
-	return Reseed{DataDir: dataDir}.withDataDirLock(func() error {
+	return withDataDirLock(dataDir, "", func() error {
 		own, err := StandingOf(dataDir)
 		if err != nil {
 			return err
@@ -104,20 +94,6 @@ func (n *Node) readdressedStores(logs raft.LogStore) (raft.LogStore, raft.Snapsh
 		}
 	}
 	return readdressedLog{logs, r}, readdressedSnapshots{n.store.Snapshots, r}, nil
-}
-
-// applyToConfiguration returns the configuration of a log index with the new addresses.
-func (o addressOverrides) applyToConfiguration(index uint64, c raft.Configuration) raft.Configuration {
-	if index > o.UpTo {
-		return c
-	}
-	c = c.Clone()
-	for i, s := range c.Servers {
-		if address, listed := o.Addresses[string(s.ID)]; listed {
-			c.Servers[i].Address = raft.ServerAddress(address)
-		}
-	}
-	return c
 }
 
 type readdressedLog struct {

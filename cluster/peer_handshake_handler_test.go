@@ -251,7 +251,7 @@ func FuzzPeerConn(f *testing.F) {
 	f.Add([]byte("P\x00\x00\x00\x02\xff\xff"))
 	f.Add(append(bytes.Clone(good), 0xff, 0xff, 0xff, 0xff))
 
-	id := &identityStore{current: twoNodeClusterIdentity()}
+	id := InMemory(twoNodeClusterIdentity())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > 1<<16 {
 			return

@@ -55,7 +55,7 @@ func TestHandshakeRefusesForeignWipedAndRemovedNodes(t *testing.T) {
 		NodeID: "n1", Instance: "i1", ClusterID: "c1", Initialised: true, Members: threeMembers,
 		Instances: map[string]string{"n1": "i1", "n2": "i2", "n3": "i3", "n4": "i4"},
 		Removed:   map[string]bool{"n4": true},
-		Witness:   &logIndexWitness{nodes: map[string]witnessedDiskLogIndex{"n3": {"i3", 7}}},
+		Witness:   witnessedIndexes{{"n3", "i3"}: 7},
 	}
 
 	for name, c := range map[string]struct {
@@ -110,6 +110,49 @@ func TestHandshakeRefusesForeignWipedAndRemovedNodes(t *testing.T) {
 		if r.Refused == "" || r.Halt != halt {
 			t.Errorf("hello of a removed node with disk %q: refusal %q, halt %v; want a refusal and halt %v",
 				instance, r.Refused, r.Halt, halt)
+		}
+	}
+}
+
+// witnessedIndexes is a Witness. Its keys are a node's id and its instance.
+type witnessedIndexes map[[2]string]uint64
+
+func (w witnessedIndexes) HighestIndexOfNode(id, instance string) uint64 {
+	return w[[2]string{id, instance}]
+}
+
+// A node must also check for itself: a peer of another version may miss a reason to
+// refuse.
+func TestFirstStartValidatesHandshakeReplies(t *testing.T) {
+	t.Parallel()
+	self := nodeIdentity{NodeID: "n2", Instance: "i2", Members: threeMembers}
+	good := func() *peerpb.HelloReply {
+		return &peerpb.HelloReply{NodeId: "n1", Instance: "i1", Members: membersToProto(threeMembers)}
+	}
+
+	for name, c := range map[string]struct {
+		change func(*peerpb.HelloReply)
+		want   string
+		fatal  bool
+	}{
+		"good":        {change: func(*peerpb.HelloReply) {}},
+		"crash":       {change: func(r *peerpb.HelloReply) { r.Initialised, r.KnownInstance = true, "i2" }},
+		"wiped":       {func(r *peerpb.HelloReply) { r.Initialised, r.KnownInstance = true, "i0" }, "n2 was a member", true},
+		"not known":   {func(r *peerpb.HelloReply) { r.Initialised = true }, "does not know n2", true},
+		"list":        {func(r *peerpb.HelloReply) { r.Members[2].Address = "x:1" }, "lists differ", true},
+		"not listed":  {func(r *peerpb.HelloReply) { r.Members = r.Members[:1] }, "does not name n2", true},
+		"nil member":  {func(r *peerpb.HelloReply) { r.Members[0] = nil }, "lists differ", true},
+		"other node":  {func(r *peerpb.HelloReply) { r.NodeId = "n3" }, "this is n3, not n1", false},
+		"nobody":      {func(r *peerpb.HelloReply) { r.NodeId = "" }, "names no node", false},
+		"no instance": {func(r *peerpb.HelloReply) { r.Instance = "" }, "names no node", false},
+		"refused":     {func(r *peerpb.HelloReply) { r.Refused = "not today" }, "not today", false},
+	} {
+		r := good()
+		c.change(r)
+		got := checkHelloReplyBeforeBootstrap(self, Member{ID: "n1", Address: "h1:1"}, r)
+		if (got == nil) != (c.want == "") || (got != nil && (!strings.Contains(got.message, c.want) || got.fatal != c.fatal)) {
+			t.Errorf("hello reply %q before the bootstrap: refusal = %+v, want %q (empty: none), fatal %t",
+				name, got, c.want, c.fatal)
 		}
 	}
 }

@@ -49,7 +49,7 @@ func StandingOf(dataDir string) (Standing, error) {
 // and changes nothing.
 func Survey(ctx context.Context, asker string, certificates *pki.Source, nodes []Member) []Standing {
 	cfg := transport.Config{TLS: certificates, PlaintextToo: true, Wall: time.Now}
-	handler := &handshakeHandler{id: &identityStore{current: nodeIdentity{NodeID: asker}}}
+	handler := &handshakeHandler{id: InMemory(nodeIdentity{NodeID: asker})}
 	found := make([]Standing, len(nodes))
 	var asked sync.WaitGroup
 	for i, m := range nodes {

@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -101,7 +99,7 @@ func (r Reseed) populateDataDir(build func(draft string) error) error {
 	if !hasNeverStarted(dir) {
 		return storage.Fill(dir, build)
 	}
-	return r.withDataDirLock(func() error {
+	return withDataDirLock(r.DataDir, r.Version, func() error {
 		if !hasNeverStarted(dir) { // it started before the lock was taken
 			return storage.HoldsNothing(dir)
 		}
@@ -111,7 +109,7 @@ func (r Reseed) populateDataDir(build func(draft string) error) error {
 
 // Survivor describes the data on the disk, and changes nothing.
 func (r Reseed) Survivor() (left Survivor, err error) {
-	err = r.withDataDirLock(func() error {
+	err = withDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Draft(r.DataDir, func(draft string) (err error) {
 			left, err = r.copyDataAndApplyLog(draft, func(*fsm.Machine) error { return nil })
 			return err
@@ -122,7 +120,7 @@ func (r Reseed) Survivor() (left Survivor, err error) {
 
 // Backup writes a backup of the data on the disk, and changes nothing.
 func (r Reseed) Backup(to io.Writer) error {
-	return r.withDataDirLock(func() error {
+	return withDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Draft(r.DataDir, func(draft string) error {
 			_, err := r.copyDataAndApplyLog(draft, func(m *fsm.Machine) error {
 				view := m.View()
@@ -138,7 +136,7 @@ func (r Reseed) Backup(to io.Writer) error {
 // FromSurvivor makes a cluster of the node that owns the data. gone must have the
 // ids of all other members, which must never run again.
 func (r Reseed) FromSurvivor(gone []string) (made NewCluster, err error) {
-	err = r.withDataDirLock(func() error {
+	err = withDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Replace(r.DataDir, func(draft string) error {
 			left, err := r.copyDataAndApplyLog(draft, func(*fsm.Machine) error { return nil })
 			if err != nil {
@@ -158,25 +156,6 @@ func (r Reseed) FromSurvivor(gone []string) (made NewCluster, err error) {
 		})
 	})
 	return made, err
-}
-
-// withDataDirLock runs f while no node can start on the data.
-func (r Reseed) withDataDirLock(f func() error) error {
-	if err := storage.FinishReplace(r.DataDir); err != nil {
-		return err
-	}
-	if _, err := readIdentity(filepath.Join(r.DataDir, identityFile)); errors.Is(err, fs.ErrNotExist) {
-		return storage.Refusef("%s holds no data of a node: name its --data-dir", r.DataDir)
-	}
-	if err := (Config{DataDir: r.DataDir, Version: r.Version, level: fsm.Level}).checkDataFeatureLevel(); err != nil {
-		return err
-	}
-	unlock, err := storage.Lock(r.DataDir)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = unlock() }()
-	return f()
 }
 
 // checkGoneListsAllOthers returns the node itself, if gone names exactly the other members.

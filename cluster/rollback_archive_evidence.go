@@ -50,8 +50,8 @@ func (c *rollbackChecker) readArchiveEvidenceAtStart(ctx context.Context) {
 		return
 	}
 
-	bookmark := c.archiveWriter.Bookmark(self.archiveOwner())
-	c.archive.start, c.archive.usedBefore = history.Start{Has: self.indexAtFirstUncheckedStart(sourceArchive)}, bookmark > 0
+	bookmark := c.archiveWriter.Bookmark(archiveOwner(self))
+	c.archive.start, c.archive.usedBefore = history.Start{Has: indexAtFirstUncheckedStart(self, sourceArchive)}, bookmark > 0
 	if bookmark <= c.archive.start.Has {
 		c.archive.start.After = bookmark
 	}
@@ -73,7 +73,7 @@ func (c *rollbackChecker) readArchiveEvidenceAtStart(ctx context.Context) {
 	}
 }
 
-func (id nodeIdentity) archiveOwner() archive.Owner {
+func archiveOwner(id nodeIdentity) archive.Owner {
 	return archive.Owner{ClusterID: id.ClusterID, Instance: id.Instance}
 }
 
@@ -133,7 +133,7 @@ func (c *rollbackChecker) refreshArchiveEvidence(ctx context.Context) error {
 func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool) (history.Loss, error) {
 	self := c.id.get()
 	for i, start := range self.EmptyStarts {
-		names, err := archive.ListAroundIndex(ctx, c.cfg.Archive.Target, self.archiveOwner(), start.After, start.Has)
+		names, err := archive.ListAroundIndex(ctx, c.cfg.Archive.Target, archiveOwner(self), start.After, start.Has)
 		start = c.id.get().EmptyStarts[i] // the node may have archived during the listing
 		if loss := largestLogLoss(start, names); loss != (history.Loss{}) {
 			return loss, nil
@@ -147,7 +147,7 @@ func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool)
 	}
 
 	start := c.archive.start
-	names, err := archive.ListAroundIndex(ctx, c.cfg.Archive.Target, self.archiveOwner(), start.After, start.Has)
+	names, err := archive.ListAroundIndex(ctx, c.cfg.Archive.Target, archiveOwner(self), start.After, start.Has)
 	if loss := largestLogLoss(start, names); loss != (history.Loss{}) {
 		return loss, nil
 	}

@@ -10,19 +10,13 @@ import (
 
 // The rollbackChecker passes the posted evidence to history.Decide, and carries out the decision.
 
-// storedLogLoss is a history.Loss in the identity.
-type storedLogLoss struct {
-	Had uint64 `json:"had"`
-	Has uint64 `json:"has"`
-}
-
 // decideFromEvidence judges the evidence as it is now. It waits for no source. vouched says that a leader has
 // committed an entry without this node, and accepts its data.
 func (c *rollbackChecker) decideFromEvidence(vouched bool) history.Decision {
 	self := c.id.get()
 	e := history.Evidence{
 		NodeID: self.NodeID, Index: self.Progress, Running: c.host.raftStarted(),
-		OthersAreMajority: self.otherVotersAreMajority(),
+		OthersAreMajority: otherVotersAreMajority(self),
 		Remembered:        history.Loss(self.OldCopy), Archive: c.archive.evidence.Get(),
 		Family: c.family.evidence.Get(), Vouched: vouched,
 		Disposable: c.cfg.WitnessDisposable, TrustedIndex: c.cfg.TrustedIndex,
@@ -35,7 +29,7 @@ func (c *rollbackChecker) decideFromEvidence(vouched bool) history.Decision {
 	return history.Decide(e)
 }
 
-func (id nodeIdentity) otherVotersAreMajority() bool {
+func otherVotersAreMajority(id nodeIdentity) bool {
 	voters, others := 0, 0
 	for _, m := range id.Members {
 		if m.Learner {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/latest"
-	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
@@ -28,12 +27,6 @@ const (
 	otherClustersPollMax = 10 * time.Minute
 )
 
-// restoredClusterForkPoint is where and when a restored or recovered cluster began. A node that joins learns it from the archive.
-type restoredClusterForkPoint struct {
-	Fork history.Fork `json:"fork"`
-	Date fsm.Time     `json:"dateUs,omitzero"`
-}
-
 // otherClustersInArchive is what a node has found out about the other clusters.
 type otherClustersInArchive struct {
 	evidence     latest.Value[history.Family]
@@ -48,21 +41,9 @@ type otherClustersInArchive struct {
 }
 
 // asArchiveCluster returns the node's cluster as the archive should know it.
-func (id nodeIdentity) asArchiveCluster() history.Cluster {
+func asArchiveCluster(id nodeIdentity) history.Cluster {
 	birth := history.ClusterCreation{ID: id.ClusterID, Date: id.Origin.Date}
 	return history.Cluster{ClusterCreation: birth, Ancestors: strings.Fields(id.RestoredFrom), Fork: id.Origin.Fork}
-}
-
-// checkClusterNotSuperseded refuses data whose cluster was replaced, as a handshake has shown: see
-// handshakeHandler.haltIfSuperseded.
-func checkClusterNotSuperseded(id nodeIdentity) error {
-	if id.Successor == "" {
-		return nil
-	}
-	return storage.Refusef("cluster %s was restored or recovered from that of this node, %s: "+
-		"both would run the same keys. %s. "+
-		"If the new cluster was a mistake, stop it permanently, and run onced recover on this data",
-		id.Successor, id.ClusterID, history.HowToRejoin(id.NodeID))
 }
 
 // checkRelatedClustersAtStart refuses the start of a node whose cluster was replaced. The port between
@@ -118,7 +99,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 		Own:     c.uptime.Get(),
 		Ignored: c.cfg.IgnoredSuccessors,
 	}
-	f.Births = listed.PossibleSuccessors(self.asArchiveCluster())
+	f.Births = listed.PossibleSuccessors(asArchiveCluster(self))
 	for _, b := range self.Successors {
 		if !slices.ContainsFunc(f.Births, func(other history.ClusterCreation) bool { return other.ID == b.ID }) {
 			f.Births = append(f.Births, b)
@@ -160,7 +141,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 func (c *rollbackChecker) writeClusterAncestryToArchive(ctx context.Context) error {
 	c.family.announceMu.Lock()
 	defer c.family.announceMu.Unlock()
-	self := c.id.get().asArchiveCluster()
+	self := asArchiveCluster(c.id.get())
 	if len(self.Ancestors) == 0 {
 		return nil
 	}
@@ -204,7 +185,7 @@ func (c *rollbackChecker) scanOtherClustersInArchive(ctx context.Context) {
 
 // sharedArchiveWarnings names the other clusters that write to the archive. It waits for nothing.
 func (c *rollbackChecker) sharedArchiveWarnings() (warnings []idem.Warning) {
-	self, uptime := c.id.get().asArchiveCluster(), c.uptime.Get()
+	self, uptime := asArchiveCluster(c.id.get()), c.uptime.Get()
 	if uptime.IsPaused() || self.ID == "" {
 		return nil
 	}

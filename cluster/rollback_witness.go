@@ -82,11 +82,8 @@ func (w *logIndexWitness) mergeExternalWitnessEntries(entries map[string]externa
 	}
 }
 
-// highestIndexOfNode returns the highest index that a disk is known to have had.
-func (w *logIndexWitness) highestIndexOfNode(id, instance string) uint64 {
-	if w == nil {
-		return 0
-	}
+// HighestIndexOfNode returns the highest index that a disk is known to have had.
+func (w *logIndexWitness) HighestIndexOfNode(id, instance string) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if known := w.nodes[id]; known.Instance == instance {
@@ -131,13 +128,14 @@ func (c *rollbackChecker) openWitnesses(ctx context.Context) error {
 	if err != nil {
 		c.log.Warn("cannot read the witness file: relying on the other nodes to notice old data", "file", path, "error", err)
 	}
-	c.witness, c.id.witness = w, w
+	c.witness = w
+	c.id.SetWitness(w)
 	self := c.id.get()
 	if err := checkClusterNotSuperseded(self); err != nil {
 		return err
 	}
-	had := w.highestIndexOfNode(self.NodeID, self.Instance)
-	if self.isSoleFoundingMember() {
+	had := w.HighestIndexOfNode(self.NodeID, self.Instance)
+	if isSoleFoundingMember(self) {
 		had = max(had, c.cfg.BackedUp)
 	}
 	if self.Initialised {
@@ -149,7 +147,7 @@ func (c *rollbackChecker) openWitnesses(ctx context.Context) error {
 
 // isSoleFoundingMember reports whether nobody else can have written a backup of this cluster. A node
 // that joins a single one also knows of one member only, but that is the other.
-func (id nodeIdentity) isSoleFoundingMember() bool {
+func isSoleFoundingMember(id nodeIdentity) bool {
 	return id.Initialised && len(id.Members) == 1 && id.Joined == 0
 }
 

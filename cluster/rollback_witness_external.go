@@ -84,9 +84,9 @@ func (c *rollbackChecker) openExternalWitnesses(ctx context.Context, self nodeId
 			path = absolute
 		}
 		ext := &externalWitnessFile{source: source, path: path, regular: regular, process: rand.Text()}
-		ext.indexAtStart, ext.wroteAllBackups = self.Progress, self.isSoleFoundingMember()
+		ext.indexAtStart, ext.wroteAllBackups = self.Progress, isSoleFoundingMember(self)
 		ext.guard.Limit = witnessCallTimeout
-		ext.uncheckedSince.Store(self.indexAtFirstUncheckedStart(source))
+		ext.uncheckedSince.Store(indexAtFirstUncheckedStart(self, source))
 		c.externalWitnesses = append(c.externalWitnesses, ext)
 	}
 	if c.cfg.WitnessFile != "" {

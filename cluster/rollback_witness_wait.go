@@ -26,7 +26,7 @@ const allStartsChecked = math.MaxUint64
 
 // indexAtFirstUncheckedStart returns where the data ended at the first start that a source has not checked,
 // which may be this one.
-func (id nodeIdentity) indexAtFirstUncheckedStart(source string) uint64 {
+func indexAtFirstUncheckedStart(id nodeIdentity, source string) uint64 {
 	if index, unchecked := id.Unchecked[source]; unchecked {
 		return min(id.Progress, index)
 	}
