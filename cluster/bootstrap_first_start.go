@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -99,7 +100,7 @@ func (n *Node) writeFirstRaftConfiguration() error {
 	if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 		return storage.Haltf("the first configuration cannot be written: %w", err)
 	}
-	return n.id.update(func(id *nodeIdentity) { id.Initialised = true })
+	return n.id.Update(func(id *identity.Identity) { id.Initialised = true })
 }
 
 // bootstrapPollResult is what pollMembersForBootstrap has found.
@@ -119,9 +120,9 @@ type bootstrapPollResult struct {
 //
 // After its first start a node asks nobody: a quorum is enough.
 func (h *handshakeHandler) pollMembersForBootstrap(
-	ctx context.Context, network *transport.Network, members []Member, mayFound bool,
+	ctx context.Context, network *transport.Network, members []identity.Member, mayFound bool,
 ) (found bootstrapPollResult, err error) {
-	self := h.id.get()
+	self := h.id.Get()
 	type response struct {
 		instance  string
 		waiting   string
@@ -147,16 +148,16 @@ func (h *handshakeHandler) pollMembersForBootstrap(
 				responses[i].waiting = m.ID + " does not respond: " + err.Error()
 				return
 			}
-			switch r := checkHelloReplyBeforeBootstrap(self, m, reply); {
+			switch r := identity.CheckHelloReplyBeforeBootstrap(self, m, reply); {
 			case r == nil:
 				responses[i].instance, responses[i].level = reply.Instance, max(1, reply.Level)
 				responses[i].started, responses[i].objection = reply.Initialised, reply.Objection
 			// After a loss of all disks, the nodes' settings may date from different times. That
 			// difference must not hide the advice to restore.
-			case r.fatal && (reply.Initialised || h.cfg.Manual == nil):
-				responses[i].fatal = r.message
+			case r.Fatal && (reply.Initialised || h.cfg.Manual == nil):
+				responses[i].fatal = r.Message
 			default:
-				responses[i].waiting = m.ID + ": " + r.message
+				responses[i].waiting = m.ID + ": " + r.Message
 			}
 		})
 	}
@@ -183,9 +184,9 @@ func (h *handshakeHandler) pollMembersForBootstrap(
 	if len(found.waiting) > 0 || found.objection != "" || !mayFound && !found.started {
 		return found, nil
 	}
-	err = h.id.update(func(id *nodeIdentity) {
+	err = h.id.Update(func(id *identity.Identity) {
 		id.Instances = instances
-		id.raiseFeatureLevel(level, h.cfg.Version)
+		id.RaiseFeatureLevel(level, h.cfg.Version)
 	})
 	found.ready = err == nil
 	return found, err
@@ -236,7 +237,7 @@ func (n *Node) newFirstAdminCommand() *fsm.Command {
 // checkLevelAllowsAdminToken returns an error if no caller could be admitted: a first token is
 // set, but the cluster's feature level has no credentials.
 func (n *Node) checkLevelAllowsAdminToken(m *fsm.Machine) error {
-	id := n.id.get()
+	id := n.id.Get()
 	level := max(id.Level, m.Level())
 	if len(n.cfg.FirstToken) == 0 || !id.Initialised || n.cfg.levelOf(n.newFirstAdminCommand()) <= level {
 		return nil

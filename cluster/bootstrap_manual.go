@@ -64,7 +64,7 @@ func (m *ManualBootstrap) waitForBootstrapCall(ctx context.Context) chan<- boots
 // is false if the cluster exists already; nothing is changed then. Errors are
 // *idem.Error.
 func (n *Node) Bootstrap(ctx context.Context) (founded bool, err error) {
-	for !n.id.get().Initialised {
+	for !n.id.Get().Initialised {
 		if n.cfg.JoinToken != "" {
 			return false, &idem.Error{
 				Code: idem.CodeNodeConflict,

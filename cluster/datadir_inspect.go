@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 )
@@ -12,18 +13,18 @@ import (
 // whose version is given for the message, would refuse the format of the data. It changes nothing, and the node may be running.
 func InspectDataDir(dataDir, version string) (Standing, error) {
 	pending := storage.ReplacementPath(dataDir)
-	if _, err := os.Lstat(filepath.Join(pending, identityFile)); err == nil {
+	if _, err := os.Lstat(filepath.Join(pending, identity.FileName)); err == nil {
 		dataDir = pending // the next start finishes that restore or recovery
 	}
 
 	standing, err := StandingOf(dataDir)
 	if err != nil {
-		return standing, storage.Refusef("%s: %w", filepath.Join(dataDir, identityFile), err)
+		return standing, storage.Refusef("%s: %w", filepath.Join(dataDir, identity.FileName), err)
 	}
 	if standing.NodeID == "" {
-		if err := refuseDataWithoutIdentity(dataDir); err != nil {
+		if err := identity.RefuseDataWithoutIdentity(dataDir); err != nil {
 			return standing, err
 		}
 	}
-	return standing, checkDataFeatureLevel(dataDir, version, fsm.Level)
+	return standing, identity.CheckDataFeatureLevel(dataDir, version, fsm.Level)
 }

@@ -88,7 +88,7 @@ func TestEntriesRefusedByAFullDiskDoNotCountForQuorum(t *testing.T) {
 
 		s.reopenStoppedNode(others[1]) // now entries are committed without the full disk
 		s.keepReservingForDuration(10 * time.Second)
-		witnessed := n.rollback.witness.HighestIndexOfNode(full.id, n.id.get().Instances[full.id])
+		witnessed := n.rollback.witness.HighestIndexOfNode(full.id, n.id.Get().Instances[full.id])
 		if confirmed := n.net.Followers().CommitIndexes()[full.id]; confirmed > had || witnessed > had {
 			t.Errorf("the log on the full disk ends at %d, but the leader counts %d as confirmed, and its witness %d",
 				had, confirmed, witnessed)

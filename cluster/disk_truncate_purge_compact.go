@@ -44,7 +44,7 @@ func (n *Node) retainLogForPeersAndArchive() {
 // peerLogIndexes returns, for each other member, the index of an entry that it certainly has, or 0. The
 // witness remembers that across a restart of this node.
 func (n *Node) peerLogIndexes() (held []uint64) {
-	instances := n.id.get().Instances
+	instances := n.id.Get().Instances
 	for _, s := range n.peers.otherServers() {
 		id := string(s.ID)
 		index := n.rollback.witness.HighestIndexOfNode(id, instances[id])

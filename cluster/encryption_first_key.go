@@ -40,7 +40,7 @@ func (o Outline) FirstEncryptionKey(inFile []encryption.ID) encryption.ID {
 // firstEncryptionKeyCommands returns what a new leader adds to its first entry, so that no response of
 // a new cluster is stored in clear or under a former key. It is empty in all later terms.
 func (n *Node) firstEncryptionKeyCommands() []*fsm.Command {
-	id := n.id.get()
+	id := n.id.Get()
 	current, needed := n.neededEncryptionKeys()
 	key := encryptionKeyOfNewCluster(n.cfg.Keyring.InFile(), current, needed, id.Level, id.Restored)
 	if key == 0 || n.hasEntryAfter(id.Origin.Fork.Index) {

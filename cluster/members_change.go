@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
@@ -162,7 +163,7 @@ func (n *Node) updateMovedMemberAddress(ctx context.Context, servers []raft.Serv
 			continue
 		}
 		if string(s.ID) != n.cfg.NodeID {
-			if reply, err := n.net.Handshake(ctx, at); err != nil || checkHelloReply(n.id.get(), string(s.ID), reply) != nil {
+			if reply, err := n.net.Handshake(ctx, at); err != nil || identity.CheckHelloReply(n.id.Get(), string(s.ID), reply) != nil {
 				continue
 			}
 		}
@@ -217,10 +218,10 @@ func (n *Node) askMembersToJoinCluster(ctx context.Context) (done bool, waiting 
 		call, cancel := context.WithTimeout(ctx, joinTimeout)
 		resp, err := n.net.Call(call, m.Address, req)
 		cancel()
-		var refused *handshakeRefusal
+		var refused *identity.Refusal
 		switch in := resp.GetJoined(); {
-		case errors.As(err, &refused) && refused.fatal:
-			return false, nil, storage.Refusef("%s", refused.message)
+		case errors.As(err, &refused) && refused.Fatal:
+			return false, nil, storage.Refusef("%s", refused.Message)
 		case err != nil:
 			waiting = append(waiting, m.ID+" does not let it in: "+
 				strings.TrimPrefix(err.Error(), "cluster: "+transport.ErrNotSent.Error()+": "))
@@ -238,11 +239,11 @@ func (n *Node) askMembersToJoinCluster(ctx context.Context) (done bool, waiting 
 
 // persistOwnAdmission saves that this node was admitted.
 func (n *Node) persistOwnAdmission(in *peerpb.Joined) error {
-	return n.id.update(func(id *nodeIdentity) {
+	return n.id.Update(func(id *identity.Identity) {
 		id.ClusterID, id.Joined = in.ClusterId, in.Index
 		id.Initialised, id.Joining = true, true
-		id.Members = membersFromProto(in.Members)
-		id.raiseFeatureLevel(in.Level, n.cfg.Version)
+		id.Members = identity.MembersFromProto(in.Members)
+		id.RaiseFeatureLevel(in.Level, n.cfg.Version)
 	})
 }
 
@@ -269,7 +270,7 @@ func (n *Node) serveJoin(ctx context.Context, from string, req *peerpb.Join) *pe
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		in.ClusterId, in.Index, in.Level = m.ClusterID(), m.Node(from).GetJoined(), m.Level()
 	})
-	in.Members = membersToProto(n.members())
+	in.Members = identity.MembersToProto(n.members())
 	return &peerpb.Response{Body: &peerpb.Response_Joined{Joined: in}}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/idem"
 )
@@ -21,8 +22,8 @@ import (
 // Readdress makes the stopped node in dataDir contact the members at their addresses in list.
 // approve sees the node's standing, and the members as they would be. If it returns an error,
 // nothing changes.
-func Readdress(dataDir string, list []Member, approve func(own Standing, next []Member) error) error {
-	return withDataDirLock(dataDir, "", func() error {
+func Readdress(dataDir string, list []identity.Member, approve func(own Standing, next []identity.Member) error) error {
+	return identity.WithDataDirLock(dataDir, "", func() error {
 		own, err := StandingOf(dataDir)
 		if err != nil {
 			return err
@@ -39,7 +40,7 @@ func Readdress(dataDir string, list []Member, approve func(own Standing, next []
 			return err
 		}
 
-		store, err := openIdentity(dataDir, own.NodeID, nil, nil)
+		store, err := identity.Open(dataDir, own.NodeID, nil, nil)
 		if err != nil {
 			return err
 		}
@@ -47,17 +48,17 @@ func Readdress(dataDir string, list []Member, approve func(own Standing, next []
 		for _, m := range list { // this node may be behind, and learn of further members from its log
 			addresses[m.ID] = m.Address
 		}
-		return store.update(func(id *nodeIdentity) {
+		return store.Update(func(id *identity.Identity) {
 			id.Members = next
-			id.Readdressed = addressOverrides{Addresses: addresses}
+			id.Readdressed = identity.AddressOverrides{Addresses: addresses}
 		})
 	})
 }
 
 // withUpdatedAddresses returns the members with the addresses that list has for them.
-func withUpdatedAddresses(members, list []Member) ([]Member, error) {
+func withUpdatedAddresses(members, list []identity.Member) ([]identity.Member, error) {
 	for i, m := range list {
-		twice := slices.ContainsFunc(list[:i], func(other Member) bool { return other.ID == m.ID || other.Address == m.Address })
+		twice := slices.ContainsFunc(list[:i], func(other identity.Member) bool { return other.ID == m.ID || other.Address == m.Address })
 		if twice {
 			return nil, storage.Refusef("the cluster list has the id or the address of %s=%s twice", m.ID, m.Address)
 		}
@@ -67,14 +68,14 @@ func withUpdatedAddresses(members, list []Member) ([]Member, error) {
 		next[i].Address = findMemberAddress(list, m.ID)
 		if next[i].Address == "" {
 			return nil, storage.Refusef("the cluster list lacks the member %s: "+
-				"list all of them with their new addresses. They were %s", m.ID, formatMembers(members))
+				"list all of them with their new addresses. They were %s", m.ID, identity.FormatMembers(members))
 		}
 	}
 	return next, nil
 }
 
-func findMemberAddress(list []Member, id string) string {
-	i := slices.IndexFunc(list, func(m Member) bool { return m.ID == id })
+func findMemberAddress(list []identity.Member, id string) string {
+	i := slices.IndexFunc(list, func(m identity.Member) bool { return m.ID == id })
 	if i < 0 {
 		return ""
 	}
@@ -83,13 +84,13 @@ func findMemberAddress(list []Member, id string) string {
 
 // readdressedStores returns the log and the snapshots as raft must read them.
 func (n *Node) readdressedStores(logs raft.LogStore) (raft.LogStore, raft.SnapshotStore, error) {
-	r := n.id.get().Readdressed
+	r := n.id.Get().Readdressed
 	if r.Addresses == nil {
 		return logs, n.store.Snapshots, nil
 	}
 	if r.UpTo == 0 {
 		r.UpTo = n.lastStoredLogIndex()
-		if err := n.id.update(func(id *nodeIdentity) { id.Readdressed = r }); err != nil {
+		if err := n.id.Update(func(id *identity.Identity) { id.Readdressed = r }); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -98,21 +99,21 @@ func (n *Node) readdressedStores(logs raft.LogStore) (raft.LogStore, raft.Snapsh
 
 type readdressedLog struct {
 	raft.LogStore
-	addressOverrides
+	identity.AddressOverrides
 }
 
 // GetLog implements raft.LogStore.
 func (r readdressedLog) GetLog(index uint64, l *raft.Log) error {
 	err := r.LogStore.GetLog(index, l)
 	if err == nil && l.Type == raft.LogConfiguration {
-		l.Data = raft.EncodeConfiguration(r.applyToConfiguration(index, raft.DecodeConfiguration(l.Data)))
+		l.Data = raft.EncodeConfiguration(r.ApplyToConfiguration(index, raft.DecodeConfiguration(l.Data)))
 	}
 	return err
 }
 
 type readdressedSnapshots struct {
 	raft.SnapshotStore
-	addressOverrides
+	identity.AddressOverrides
 }
 
 // List implements raft.SnapshotStore.
@@ -135,13 +136,13 @@ func (s readdressedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser
 }
 
 func (s readdressedSnapshots) overrideAddresses(meta raft.SnapshotMeta) *raft.SnapshotMeta {
-	meta.Configuration = s.applyToConfiguration(meta.ConfigurationIndex, meta.Configuration)
+	meta.Configuration = s.ApplyToConfiguration(meta.ConfigurationIndex, meta.Configuration)
 	return &meta
 }
 
 // commitReaddressedMembers writes the configuration to the log once more, for the nodes that were not readdressed.
 func (n *Node) commitReaddressedMembers(ctx context.Context, servers []raft.Server) (did bool, err error) {
-	r := n.id.get().Readdressed
+	r := n.id.Get().Readdressed
 	if r.Addresses == nil || r.Logged || len(servers) == 0 {
 		return false, nil
 	}
@@ -149,13 +150,13 @@ func (n *Node) commitReaddressedMembers(ctx context.Context, servers []raft.Serv
 	if err := awaitFuture(ctx, n.raft.Load().AddNonvoter(servers[0].ID, servers[0].Address, 0, memberStepTimeout)); err != nil {
 		return true, err
 	}
-	return true, n.id.update(func(id *nodeIdentity) { id.Readdressed.Logged = true })
+	return true, n.id.Update(func(id *identity.Identity) { id.Readdressed.Logged = true })
 }
 
 const seeNewAddresses = "see docs/run/nodes.md#nodes-have-new-addresses"
 
 // describeAddressMismatches names each of the other members that list has at another address, or returns "".
-func describeAddressMismatches(self string, members, list []Member) string {
+func describeAddressMismatches(self string, members, list []identity.Member) string {
 	var found []string
 	for _, m := range members {
 		listed := findMemberAddress(list, m.ID)
@@ -174,21 +175,21 @@ func describeAddressMismatches(self string, members, list []Member) string {
 // logMemberListMismatch logs what the node ignores of its cluster list. That is no reason to refuse the
 // start, because each change of the members outdates the list.
 func (n *Node) logMemberListMismatch() {
-	members, list := n.id.get().Members, n.cfg.Members
+	members, list := n.id.Get().Members, n.cfg.Members
 	if why := describeAddressMismatches(n.cfg.NodeID, members, list); why != "" {
 		n.log.Warn(why + ". If the list is only out of date, correct it")
 		return
 	}
-	unlisted := slices.ContainsFunc(members, func(m Member) bool { return findMemberAddress(list, m.ID) == "" })
+	unlisted := slices.ContainsFunc(members, func(m identity.Member) bool { return findMemberAddress(list, m.ID) == "" })
 	if len(list) > 1 && (unlisted || len(list) != len(members)) {
 		n.log.Info("the cluster list counts only at the first start: change the members with onced node add and onced node remove",
-			"list", formatMembers(list), "members", formatMembers(members))
+			"list", identity.FormatMembers(list), "members", identity.FormatMembers(members))
 	}
 }
 
 // describeUnreachableAddressMismatches is describeAddressMismatches for the members that do not respond.
 func (n *Node) describeUnreachableAddressMismatches() string {
-	silent := slices.DeleteFunc(n.members(), func(m Member) bool { return n.peers.isResponding(m.ID) })
+	silent := slices.DeleteFunc(n.members(), func(m identity.Member) bool { return n.peers.isResponding(m.ID) })
 	return describeAddressMismatches(n.cfg.NodeID, silent, n.cfg.Members)
 }
 

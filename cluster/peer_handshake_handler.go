@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -18,14 +19,14 @@ import (
 // handshakeHandler implements transport.Greeter with the identity and the rules of peer_handshake.go.
 type handshakeHandler struct {
 	cfg      Config
-	id       *identityStore
+	id       *identity.Store
 	mustHalt atomic.Pointer[func(why string)] // nil until raft starts, or the node waits for its witness
 	rollback *rollbackChecker                 // nil in a Survey
 	founding atomic.Bool                      // a call of Bootstrap is asking the members
 }
 
 func (h *handshakeHandler) Hello(addr string) *peerpb.Hello {
-	hello := newHello(h.id.get(), addr, h.cfg.Version)
+	hello := identity.NewHello(h.id.Get(), addr, h.cfg.Version)
 	hello.Address, hello.Joining = h.cfg.PeerAdvertise, !hello.Initialised && h.cfg.JoinToken != ""
 	if h.founding.Load() {
 		hello.Founding = h.ownFounding()
@@ -34,12 +35,12 @@ func (h *handshakeHandler) Hello(addr string) *peerpb.Hello {
 }
 
 func (h *handshakeHandler) RespondToHello(kind byte, hello *peerpb.Hello) *peerpb.HelloReply {
-	self := h.id.get()
-	reply := newHelloReply(self, kind, hello, h.cfg.Wall(), h.cfg.Version)
+	self := h.id.Get()
+	reply := identity.NewHelloReply(self, kind, hello, h.cfg.Wall(), h.cfg.Version)
 	h.haltIfSuperseded(hello)
 	// The caller may ask for a vote next, before this node has contacted it.
 	if reply.Refused == "" && hello.KnownInstance == self.Instance && self.Progress < hello.KnownIndex {
-		reply = &peerpb.HelloReply{Refused: newOldCopyRefusal(self.NodeID, hello.KnownIndex, self.Progress).message}
+		reply = &peerpb.HelloReply{Refused: newOldCopyRefusal(self.NodeID, hello.KnownIndex, self.Progress).Message}
 		h.haltNode(reply.Refused)
 	}
 	if reply.Refused == "" && kind == transport.ConnRaft && h.rollback.isWaitingForWitness() {
@@ -57,9 +58,9 @@ func (h *handshakeHandler) RespondToHello(kind byte, hello *peerpb.Hello) *peerp
 func (h *handshakeHandler) ObserveHelloReply(reply *peerpb.HelloReply) {
 	// Read this node's own progress only now, after the reply: more entries may
 	// have been confirmed during the handshake.
-	if self := h.id.get(); self.Progress < reply.KnownIndex {
+	if self := h.id.Get(); self.Progress < reply.KnownIndex {
 		r := newOldCopyRefusal(self.NodeID, reply.KnownIndex, self.Progress)
-		reply.Refused, reply.Fatal, reply.Halt = r.message, r.fatal, r.halt
+		reply.Refused, reply.Fatal, reply.Halt = r.Message, r.Fatal, r.Halt
 	}
 	if reply.Halt {
 		h.haltNode(reply.Refused)
@@ -68,8 +69,8 @@ func (h *handshakeHandler) ObserveHelloReply(reply *peerpb.HelloReply) {
 }
 
 func (h *handshakeHandler) Check(addr string, reply *peerpb.HelloReply) error {
-	self := h.id.get()
-	if r := checkHelloReply(self, self.memberIDAtAddress(addr), reply); r != nil {
+	self := h.id.Get()
+	if r := identity.CheckHelloReply(self, self.MemberIDAtAddress(addr), reply); r != nil {
 		return r
 	}
 	return nil
@@ -84,12 +85,12 @@ func (h *handshakeHandler) haltNode(why string) {
 
 // haltIfSuperseded stops this node if the other one's cluster was made from its own. It
 // writes that down first: at the next start the other node may be away.
-func (h *handshakeHandler) haltIfSuperseded(other helloOrHelloReply) {
-	why := whySupersededByRestore(h.id.get(), other)
+func (h *handshakeHandler) haltIfSuperseded(other identity.HelloOrReply) {
+	why := identity.WhySupersededByRestore(h.id.Get(), other)
 	if why == "" {
 		return
 	}
-	if err := h.id.update(func(id *nodeIdentity) { id.Successor = other.GetClusterId() }); err != nil {
+	if err := h.id.Update(func(id *identity.Identity) { id.Successor = other.GetClusterId() }); err != nil {
 		why += ". Its next start will not remember this: " + err.Error()
 	}
 	h.haltNode(why)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/raftlogger"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
@@ -23,7 +24,7 @@ import (
 
 // handshakeOnlyNode is a node without raft and state machine: identity and network only.
 type handshakeOnlyNode struct {
-	id         *identityStore
+	id         *identity.Store
 	handshakes *handshakeHandler
 	net        *transport.Network
 	cfg        Config
@@ -33,12 +34,12 @@ type handshakeOnlyNode struct {
 func newHandshakeOnlyNodes(t *testing.T, count int, initialised bool) []*handshakeOnlyNode {
 	t.Helper()
 	nodes := make([]*handshakeOnlyNode, count)
-	var members []Member
+	var members []identity.Member
 	instances := map[string]string{}
 	for i := range nodes {
 		l := listenOnReservedPort(t)
 		id := fmt.Sprintf("n%d", i+1)
-		members = append(members, Member{ID: id, Address: l.Addr().String()})
+		members = append(members, identity.Member{ID: id, Address: l.Addr().String()})
 		instances[id] = "instance-" + id
 		nodes[i] = &handshakeOnlyNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), OnHalt: func(*HaltError) {}}}
 		nodes[i].cfg.dial = dialerForListener(l)
@@ -51,7 +52,7 @@ func newHandshakeOnlyNodes(t *testing.T, count int, initialised bool) []*handsha
 			t.Fatal(err)
 		}
 		n.id = mustOpenIdentity(t, "", n.cfg.NodeID)
-		err = n.id.update(func(id *nodeIdentity) {
+		err = n.id.Update(func(id *identity.Identity) {
 			id.Members, id.Instance, id.Initialised = members, instances[members[i].ID], initialised
 			if initialised {
 				for k, v := range instances {
@@ -136,40 +137,40 @@ func testRaftRefusesWipedForeignOrUninitialisedPeers(t *testing.T) {
 		t.Fatalf("a member's vote request is refused: %v", err)
 	}
 
-	change := func(n *handshakeOnlyNode, f func(*nodeIdentity)) {
+	change := func(n *handshakeOnlyNode, f func(*identity.Identity)) {
 		t.Helper()
-		if err := n.id.update(f); err != nil {
+		if err := n.id.Update(f); err != nil {
 			t.Fatal(err)
 		}
 		n.net.RaftTransport().(interface{ CloseStreams() }).CloseStreams() // raft keeps its connections open
 	}
-	good := n3.id.get()
-	for name, wrong := range map[string]func(*nodeIdentity){
-		"wiped":         func(id *nodeIdentity) { id.Instance = "new" },
-		"not started":   func(id *nodeIdentity) { id.Initialised = false },
-		"other cluster": func(id *nodeIdentity) { id.ClusterID = "c2" },
+	good := n3.id.Get()
+	for name, wrong := range map[string]func(*identity.Identity){
+		"wiped":         func(id *identity.Identity) { id.Instance = "new" },
+		"not started":   func(id *identity.Identity) { id.Initialised = false },
+		"other cluster": func(id *identity.Identity) { id.ClusterID = "c2" },
 	} {
-		if err := n1.id.update(func(id *nodeIdentity) { id.ClusterID = "c1" }); err != nil {
+		if err := n1.id.Update(func(id *identity.Identity) { id.ClusterID = "c1" }); err != nil {
 			t.Fatal(err)
 		}
 		change(n3, wrong)
 		if err := vote(n3, n1); err == nil || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("vote request of a wrong peer (%s): %v, want the connection closed", name, err)
 		}
-		change(n3, func(id *nodeIdentity) { *id = good })
+		change(n3, func(id *identity.Identity) { *id = good })
 	}
 	if err := vote(n3, n1); err != nil {
 		t.Fatalf("a member's vote request is refused after its identity was put back: %v", err)
 	}
 
-	change(n3, func(id *nodeIdentity) { id.Initialised = false })
+	change(n3, func(id *identity.Identity) { id.Initialised = false })
 	if err := vote(n1, n3); err == nil {
 		t.Error("a node that is not initialised accepts a vote request")
 	}
-	change(n3, func(id *nodeIdentity) { *id = good })
+	change(n3, func(id *identity.Identity) { *id = good })
 	// n2's address leads to n3: an answer would count as n2's.
-	change(n1, func(id *nodeIdentity) {
-		id.Members = []Member{{ID: "n1", Address: n1.addr()}, {ID: "n2", Address: n3.addr()}, {ID: "n3", Address: nodes[1].addr()}}
+	change(n1, func(id *identity.Identity) {
+		id.Members = []identity.Member{{ID: "n1", Address: n1.addr()}, {ID: "n2", Address: n3.addr()}, {ID: "n3", Address: nodes[1].addr()}}
 	})
 	if err := vote(n1, n3); err == nil {
 		t.Error("n3 has answered a vote request that was meant for n2")
@@ -197,7 +198,7 @@ func TestPeerCallsToOrFromANodeWithAWipedDiskAreNotSent(t *testing.T) {
 
 func testPeerCallsToOrFromANodeWithAWipedDiskAreNotSent(t *testing.T) {
 	nodes := newHandshakeOnlyNodes(t, 2, true)
-	if err := nodes[1].id.update(func(id *nodeIdentity) { id.Instance = "wiped" }); err != nil {
+	if err := nodes[1].id.Update(func(id *identity.Identity) { id.Instance = "wiped" }); err != nil {
 		t.Fatal(err)
 	}
 	for i, from := range nodes {
@@ -219,10 +220,10 @@ func (c closeNotifyingConn) Close() error {
 }
 
 // twoNodeClusterIdentity is n2 in a cluster of n1 and n2.
-func twoNodeClusterIdentity() nodeIdentity {
-	return nodeIdentity{
+func twoNodeClusterIdentity() identity.Identity {
+	return identity.Identity{
 		NodeID: "n2", Instance: "instance-n2", Initialised: true,
-		Members:   []Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}},
+		Members:   []identity.Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}},
 		Instances: map[string]string{"n1": "instance-n1", "n2": "instance-n2"},
 	}
 }
@@ -251,7 +252,7 @@ func FuzzPeerConn(f *testing.F) {
 	f.Add([]byte("P\x00\x00\x00\x02\xff\xff"))
 	f.Add(append(bytes.Clone(good), 0xff, 0xff, 0xff, 0xff))
 
-	id := InMemory(twoNodeClusterIdentity())
+	id := identity.InMemory(twoNodeClusterIdentity())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > 1<<16 {
 			return
@@ -332,7 +333,7 @@ func TestOnlyAMemberThatKnowsItsDiskHaltsANode(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		nodes := newHandshakeOnlyNodes(t, 3, true)
-		if err := nodes[1].id.update(func(id *nodeIdentity) { id.ClusterID = "ours" }); err != nil {
+		if err := nodes[1].id.Update(func(id *identity.Identity) { id.ClusterID = "ours" }); err != nil {
 			t.Fatal(err)
 		}
 		var halted bool

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -14,13 +15,13 @@ import (
 
 // Outline describes what a Reseed is about to do.
 type Outline struct {
-	Self     Member
+	Self     identity.Member
 	FromDisk bool // a recovery, and no restore
 
 	// Of the former cluster, as far as the data knows it.
 	ClusterID   string
 	Ancestors   []string
-	Members     []Member
+	Members     []identity.Member
 	APIs        map[string]string // the base URL of each node, by its id
 	Index       uint64
 	Level       uint32 // its feature level
@@ -65,7 +66,7 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) (err err
 	for _, n := range m.Nodes() {
 		o.APIs[n.Node.Id] = n.Node.HttpAddress
 		if !o.FromDisk && n.Wish != fsmpb.NodeWish_NODE_WISH_OUT && n.Node.PeerAddress != "" {
-			o.Members = append(o.Members, Member{n.Node.Id, n.Node.PeerAddress, n.Wish == fsmpb.NodeWish_NODE_WISH_LEARNER})
+			o.Members = append(o.Members, identity.Member{ID: n.Node.Id, Address: n.Node.PeerAddress, Learner: n.Wish == fsmpb.NodeWish_NODE_WISH_LEARNER})
 		}
 	}
 
@@ -94,8 +95,8 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) (err err
 type RecordVisitor = func(m *fsm.Machine, record *fsm.Record, ended bool)
 
 // Rehearse makes the checks of FromBackup, and writes nothing.
-func (r Reseed) Rehearse(self Member, backup io.Reader, each RecordVisitor) error {
-	if err := storage.HoldsNothing(r.DataDir); err != nil && !hasNeverStarted(r.DataDir) {
+func (r Reseed) Rehearse(self identity.Member, backup io.Reader, each RecordVisitor) error {
+	if err := storage.HoldsNothing(r.DataDir); err != nil && !identity.HasNeverStarted(r.DataDir) {
 		return err
 	}
 	s, err := fsm.NewSnapshotReader(backup)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/archive"
@@ -15,7 +16,7 @@ import (
 
 // FromArchive is FromBackup for the state that job reads from an archive. The log is replayed
 // before the fence: after it, log time is past the deadline of every reserve.
-func (r Reseed) FromArchive(ctx context.Context, self Member, job *restore.Job) (made NewCluster, got restore.Result, err error) {
+func (r Reseed) FromArchive(ctx context.Context, self identity.Member, job *restore.Job) (made NewCluster, got restore.Result, err error) {
 	if err := r.checkClockNotBehindData(job.End.Time.Std()); err != nil { // the former cluster got that far, whatever is restored
 		return made, got, err
 	}
@@ -34,7 +35,7 @@ func (r Reseed) FromArchive(ctx context.Context, self Member, job *restore.Job) 
 
 // RehearseArchive is Rehearse for an archive. It builds the state in the data directory, and
 // removes it again.
-func (r Reseed) RehearseArchive(ctx context.Context, self Member, job *restore.Job, each RecordVisitor) (restore.Result, error) {
+func (r Reseed) RehearseArchive(ctx context.Context, self identity.Member, job *restore.Job, each RecordVisitor) (restore.Result, error) {
 	if err := r.checkClockNotBehindData(job.End.Time.Std()); err != nil {
 		return restore.Result{}, err
 	}

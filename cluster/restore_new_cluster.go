@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/raftlogger"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -65,8 +66,8 @@ type NewCluster struct {
 // Survivor describes the data on a disk of a lost cluster.
 type Survivor struct {
 	NodeID, ClusterID string
-	Members           []Member // including this node
-	Index, Term       uint64   // of the last log entry
+	Members           []identity.Member // including this node
+	Index, Term       uint64            // of the last log entry
 	Time              time.Time
 	Successor         string // the cluster that has replaced this one, if the node has met it
 	// DiffersAt is the index at which the rest of the log shows that the leader had another
@@ -82,7 +83,7 @@ const ClockSlack = 10 * time.Second
 
 // FromBackup makes a cluster of self. The data directory must be empty or missing, or
 // that of a node that has never started.
-func (r Reseed) FromBackup(self Member, backup io.Reader) (made NewCluster, err error) {
+func (r Reseed) FromBackup(self identity.Member, backup io.Reader) (made NewCluster, err error) {
 	err = r.populateDataDir(func(draft string) (err error) {
 		made, err = r.createClusterData(draft, Outline{Self: self}, func(s *storage.Store) (m *fsm.Machine, err error) {
 			err = s.States.Install(backup, func(restored *fsm.Machine) { m = restored })
@@ -96,11 +97,11 @@ func (r Reseed) FromBackup(self Member, backup io.Reader) (made NewCluster, err 
 // populateDataDir is storage.Fill, also for the directory of a node that has never started.
 func (r Reseed) populateDataDir(build func(draft string) error) error {
 	dir := r.DataDir
-	if !hasNeverStarted(dir) {
+	if !identity.HasNeverStarted(dir) {
 		return storage.Fill(dir, build)
 	}
-	return withDataDirLock(r.DataDir, r.Version, func() error {
-		if !hasNeverStarted(dir) { // it started before the lock was taken
+	return identity.WithDataDirLock(r.DataDir, r.Version, func() error {
+		if !identity.HasNeverStarted(dir) { // it started before the lock was taken
 			return storage.HoldsNothing(dir)
 		}
 		return storage.Replace(dir, build)
@@ -109,7 +110,7 @@ func (r Reseed) populateDataDir(build func(draft string) error) error {
 
 // Survivor describes the data on the disk, and changes nothing.
 func (r Reseed) Survivor() (left Survivor, err error) {
-	err = withDataDirLock(r.DataDir, r.Version, func() error {
+	err = identity.WithDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Draft(r.DataDir, func(draft string) (err error) {
 			left, err = r.copyDataAndApplyLog(draft, func(*fsm.Machine) error { return nil })
 			return err
@@ -120,7 +121,7 @@ func (r Reseed) Survivor() (left Survivor, err error) {
 
 // Backup writes a backup of the data on the disk, and changes nothing.
 func (r Reseed) Backup(to io.Writer) error {
-	return withDataDirLock(r.DataDir, r.Version, func() error {
+	return identity.WithDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Draft(r.DataDir, func(draft string) error {
 			_, err := r.copyDataAndApplyLog(draft, func(m *fsm.Machine) error {
 				view := m.View()
@@ -136,7 +137,7 @@ func (r Reseed) Backup(to io.Writer) error {
 // FromSurvivor makes a cluster of the node that owns the data. gone must have the
 // ids of all other members, which must never run again.
 func (r Reseed) FromSurvivor(gone []string) (made NewCluster, err error) {
-	err = withDataDirLock(r.DataDir, r.Version, func() error {
+	err = identity.WithDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Replace(r.DataDir, func(draft string) error {
 			left, err := r.copyDataAndApplyLog(draft, func(*fsm.Machine) error { return nil })
 			if err != nil {
@@ -159,7 +160,7 @@ func (r Reseed) FromSurvivor(gone []string) (made NewCluster, err error) {
 }
 
 // checkGoneListsAllOthers returns the node itself, if gone names exactly the other members.
-func (s Survivor) checkGoneListsAllOthers(gone []string) (self Member, err error) {
+func (s Survivor) checkGoneListsAllOthers(gone []string) (self identity.Member, err error) {
 	var others []string
 	for _, m := range s.Members {
 		if m.ID == s.NodeID {
@@ -189,12 +190,12 @@ func (s Survivor) checkGoneListsAllOthers(gone []string) (self Member, err error
 // know which entries were committed are gone. Afterwards it calls the function then with the state
 // machine.
 func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error) (survivor Survivor, err error) {
-	id, err := readIdentity(filepath.Join(r.DataDir, identityFile))
+	id, err := identity.ReadFile(filepath.Join(r.DataDir, identity.FileName))
 	if refusal := storage.RefuseIfForbidden(err); refusal != nil {
 		return survivor, refusal
 	}
 	if err != nil {
-		return survivor, storage.Refusef("%s is damaged (%w): recover another node", identityFile, err)
+		return survivor, storage.Refusef("%s is damaged (%w): recover another node", identity.FileName, err)
 	}
 	if !id.Initialised {
 		return survivor, storage.Refusef("%s has never been in a cluster: there is nothing to recover", id.NodeID)
@@ -245,9 +246,9 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 
 		for _, s := range members.Servers {
 			survivor.Members = append(survivor.Members,
-				Member{string(s.ID), string(s.Address), s.Suffrage != raft.Voter})
+				identity.Member{ID: string(s.ID), Address: string(s.Address), Learner: s.Suffrage != raft.Voter})
 		}
-		slices.SortFunc(survivor.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
+		slices.SortFunc(survivor.Members, func(a, b identity.Member) int { return cmp.Compare(a.ID, b.ID) })
 		survivor.ClusterID, survivor.Time = m.ClusterID(), m.Now().Std()
 		survivor.DiffersAt, _, _, _ = m.Diverged()
 		survivor.LastDecision = findLastDecision(s.Logs, survivor.Index)
@@ -294,8 +295,8 @@ func (r Reseed) createClusterData(
 ) (made NewCluster, err error) {
 	self, began := o.Self, time.Now()
 	made = NewCluster{ID: randomHex(r.Rand, 16), NodeID: self.ID}
-	id := nodeIdentity{
-		ClusterID: made.ID, NodeID: self.ID, Instance: randomHex(r.Rand, 16), Initialised: true, Members: []Member{self},
+	id := identity.Identity{
+		ClusterID: made.ID, NodeID: self.ID, Instance: randomHex(r.Rand, 16), Initialised: true, Members: []identity.Member{self},
 	}
 	id.Instances, id.Restored = map[string]string{id.NodeID: id.Instance}, !o.FromDisk
 
@@ -315,7 +316,7 @@ func (r Reseed) createClusterData(
 		m.SkipGenerations(fsm.TimeOf(time.Now())) // not r.Now, which may be far ahead
 		m.FenceRestore(fsm.TimeOf(r.Now), made.ID, r.NoHold == "")
 		id.RestoredFrom, id.FormerMembers = m.RestoredFrom(), o.Members
-		id.raiseFeatureLevel(m.Level(), r.Version)
+		id.RaiseFeatureLevel(m.Level(), r.Version)
 		id.LogAhead = max(0, m.Now()-fsm.TimeOf(time.Now()))
 
 		if o.later != nil {
@@ -345,7 +346,7 @@ func (r Reseed) createClusterData(
 	})
 
 	if err == nil {
-		err = writeIdentity(filepath.Join(draft, identityFile), id)
+		err = identity.WriteFile(filepath.Join(draft, identity.FileName), id)
 	}
 	return made, err
 }

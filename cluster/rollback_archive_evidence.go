@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
@@ -42,10 +43,10 @@ func (c *rollbackChecker) readArchiveEvidenceAtStart(ctx context.Context) {
 	if !c.hasArchive() {
 		return
 	}
-	self := c.id.get()
+	self := c.id.Get()
 	if !self.Initialised || self.ClusterID == "" {
-		c.updateIdentityOrWarn(func(id *nodeIdentity) {
-			id.Unchecked = withMapEntry(id.Unchecked, sourceArchive, allStartsChecked)
+		c.updateIdentityOrWarn(func(id *identity.Identity) {
+			id.Unchecked = identity.WithMapEntry(id.Unchecked, sourceArchive, allStartsChecked)
 		})
 		return
 	}
@@ -66,14 +67,16 @@ func (c *rollbackChecker) readArchiveEvidenceAtStart(ctx context.Context) {
 
 	c.log.Warn("the archive cannot be read: starting without comparing this node's data with it", "error", err)
 	// Soon the node has more entries than an old copy had lost, and then only this index shows the loss.
-	err = c.id.update(func(id *nodeIdentity) { id.Unchecked = withMapEntry(id.Unchecked, sourceArchive, c.archive.start.Has) })
+	err = c.id.Update(func(id *identity.Identity) {
+		id.Unchecked = identity.WithMapEntry(id.Unchecked, sourceArchive, c.archive.start.Has)
+	})
 	if err != nil {
 		c.log.Warn("cannot note that the archive was not read: after another restart, it may not show that the data was old",
 			"error", err)
 	}
 }
 
-func archiveOwner(id nodeIdentity) archive.Owner {
+func archiveOwner(id identity.Identity) archive.Owner {
 	return archive.Owner{ClusterID: id.ClusterID, Instance: id.Instance}
 }
 
@@ -131,10 +134,10 @@ func (c *rollbackChecker) refreshArchiveEvidence(ctx context.Context) error {
 
 // findLogLossInArchive compares the archive with the starts that found it empty, and if it is unread, with this one.
 func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool) (history.Loss, error) {
-	self := c.id.get()
+	self := c.id.Get()
 	for i, start := range self.EmptyStarts {
 		names, err := archive.ListAroundIndex(ctx, c.cfg.Archive.Target, archiveOwner(self), start.After, start.Has)
-		start = c.id.get().EmptyStarts[i] // the node may have archived during the listing
+		start = c.id.Get().EmptyStarts[i] // the node may have archived during the listing
 		if loss := largestLogLoss(start, names); loss != (history.Loss{}) {
 			return loss, nil
 		}
@@ -156,8 +159,8 @@ func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool)
 	}
 
 	emptied := c.archive.usedBefore && len(names) == 0
-	err = c.id.update(func(id *nodeIdentity) {
-		id.Unchecked = withMapEntry(id.Unchecked, sourceArchive, allStartsChecked)
+	err = c.id.Update(func(id *identity.Identity) {
+		id.Unchecked = identity.WithMapEntry(id.Unchecked, sourceArchive, allStartsChecked)
 		if emptied {
 			id.EmptyStarts = id.EmptyStarts.With(start)
 		}
@@ -191,11 +194,11 @@ func (c *rollbackChecker) checkBeforeArchiveWrite(ctx context.Context, name arch
 	if err := c.checkSuccessorsBeforeArchiveWrite(ctx); err != nil {
 		return err
 	}
-	starts := c.id.get().EmptyStarts
+	starts := c.id.Get().EmptyStarts
 	if slices.Equal(starts, starts.BeforeArchiving(name.Last, name.Time)) {
 		return nil
 	}
-	return c.id.update(func(id *nodeIdentity) { id.EmptyStarts = id.EmptyStarts.BeforeArchiving(name.Last, name.Time) })
+	return c.id.Update(func(id *identity.Identity) { id.EmptyStarts = id.EmptyStarts.BeforeArchiving(name.Last, name.Time) })
 }
 
 // archiveWarnings returns the warnings of the checks that need an archive. It waits for nothing.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/history"
@@ -15,8 +16,8 @@ import (
 // startReadTimeout is how long a start waits for one source of evidence. Then it goes on without it.
 const startReadTimeout = 3 * time.Second
 
-// The sources of evidence that a start may have to do without. These are the keys of nodeIdentity.Unchecked
-// and nodeIdentity.Witnesses, so they are stored.
+// The sources of evidence that a start may have to do without. These are the keys of identity.Identity.Unchecked
+// and identity.Identity.Witnesses, so they are stored.
 const (
 	sourceWitnessFile = "witness-file"
 	sourceBackupDir   = "backup-dir"
@@ -59,13 +60,13 @@ const (
 //   - While isWaitingForWitness, raft does not run, and the node accepts no raft connection and writes no
 //     external witness. Only a witness makes it wait; the archive never does.
 //   - A source is read before it is written, so the node never overwrites the proof of a rollback.
-//   - A node that goes on without a source stores where its data ended, in nodeIdentity.Unchecked. If that
+//   - A node that goes on without a source stores where its data ended, in identity.Identity.Unchecked. If that
 //     source appears later, it is compared with that index, and can still halt the node.
 //   - A refusal that the next start might not find again is stored in the identity.
 type rollbackChecker struct {
 	cfg           Config
 	host          rollbackCheckerNode
-	id            *identityStore
+	id            *identity.Store
 	log           *slog.Logger
 	archiveWriter *archive.Writer // nil without an archive
 
@@ -74,7 +75,7 @@ type rollbackChecker struct {
 	witness           *logIndexWitness
 	localWitnessLoss  history.Loss // what the witness file in the data directory showed at the start
 	externalWitnesses []*externalWitnessFile
-	uncheckedMu       sync.Mutex // keeps their evidence and nodeIdentity.Unchecked in step
+	uncheckedMu       sync.Mutex // keeps their evidence and identity.Identity.Unchecked in step
 
 	archive archiveRollbackEvidence
 	family  otherClustersInArchive
@@ -87,7 +88,7 @@ type rollbackChecker struct {
 // newRollbackChecker returns the checker of a node, and makes the archive's writer ask it before
 // each object. writer is nil if the node has no archive.
 func newRollbackChecker(
-	cfg Config, host rollbackCheckerNode, id *identityStore, writer *archive.Writer, log *slog.Logger,
+	cfg Config, host rollbackCheckerNode, id *identity.Store, writer *archive.Writer, log *slog.Logger,
 ) *rollbackChecker {
 	c := &rollbackChecker{cfg: cfg, host: host, id: id, log: log, archiveWriter: writer}
 	if c.hasArchive() {
@@ -111,7 +112,7 @@ func (c *rollbackChecker) checkStoredEvidence(ctx context.Context) error {
 	if err := c.rememberAndReturnRefusal(decision); err != nil {
 		return err
 	}
-	self := c.id.get()
+	self := c.id.Get()
 	if self.Initialised && decision.Action == history.Serve && decision.Reason != "" {
 		c.log.Warn(decision.Reason)
 	}
@@ -149,8 +150,8 @@ func (c *rollbackChecker) startRecordingEvidence() {
 }
 
 // updateIdentityOrWarn stores a change that the node can do without. It only logs a failure.
-func (c *rollbackChecker) updateIdentityOrWarn(change func(*nodeIdentity)) {
-	if err := c.id.update(change); err != nil {
+func (c *rollbackChecker) updateIdentityOrWarn(change func(*identity.Identity)) {
+	if err := c.id.Update(change); err != nil {
 		c.log.Warn("cannot note what the node knows of its archive: the next start may misjudge a restored cluster", "error", err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/history"
 )
@@ -13,7 +14,7 @@ import (
 // decideFromEvidence judges the evidence as it is now. It waits for no source. vouched says that a leader has
 // committed an entry without this node, and accepts its data.
 func (c *rollbackChecker) decideFromEvidence(vouched bool) history.Decision {
-	self := c.id.get()
+	self := c.id.Get()
 	e := history.Evidence{
 		NodeID: self.NodeID, Index: self.Progress, Running: c.host.raftStarted(),
 		OthersAreMajority: otherVotersAreMajority(self),
@@ -29,7 +30,7 @@ func (c *rollbackChecker) decideFromEvidence(vouched bool) history.Decision {
 	return history.Decide(e)
 }
 
-func otherVotersAreMajority(id nodeIdentity) bool {
+func otherVotersAreMajority(id identity.Identity) bool {
 	voters, others := 0, 0
 	for _, m := range id.Members {
 		if m.Learner {
@@ -49,15 +50,15 @@ func (c *rollbackChecker) rememberAndReturnRefusal(d history.Decision) error {
 		return nil
 	}
 	var why error = &OldCopyError{c.cfg.NodeID, d.Loss.Had, d.Loss.Has}
-	remember := func(id *nodeIdentity) { id.OldCopy = storedLogLoss(d.Loss) }
+	remember := func(id *identity.Identity) { id.OldCopy = identity.LogLoss(d.Loss) }
 	if len(d.Successors) > 0 {
 		why = errors.New(d.Reason + ". " + d.Remedy)
-		remember = func(id *nodeIdentity) { id.Successors = d.Successors }
+		remember = func(id *identity.Identity) { id.Successors = d.Successors }
 	}
 	if !d.Remember {
 		return storage.Refusef("%w", why)
 	}
-	if err := c.id.update(remember); err != nil {
+	if err := c.id.Update(remember); err != nil {
 		why = fmt.Errorf("%w. Its next start may not remember this: %w", why, err)
 	}
 	return storage.Refusef("%w", why)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/history"
@@ -31,13 +32,13 @@ func (c *rollbackChecker) updateUptime(store bool, change func(history.Uptime) h
 	r := change(was)
 	c.uptime.Set(r)
 	if store || r.LastPause() != was.LastPause() || r.Archived != was.Archived || !slices.Equal(r.Outlived, was.Outlived) {
-		c.updateIdentityOrWarn(func(id *nodeIdentity) { id.Uptime = r })
+		c.updateIdentityOrWarn(func(id *identity.Identity) { id.Uptime = r })
 	}
 }
 
 // recordDowntimeStart begins the pause that this start will end. lastEntry is the log time at which the data ends.
 func (c *rollbackChecker) recordDowntimeStart(lastEntry fsm.Time) {
-	last := lastEntry - c.id.get().LogAhead
+	last := lastEntry - c.id.Get().LogAhead
 	c.updateUptime(false, func(r history.Uptime) history.Uptime { return r.BeginPause(last) })
 }
 
@@ -73,8 +74,8 @@ func (c *rollbackChecker) recordUptimeNow() {
 		return
 	}
 	ahead := logTime - now
-	if stored := c.id.get().LogAhead; ahead.Sub(stored).Abs() > ClockSlack/2 {
-		c.updateIdentityOrWarn(func(id *nodeIdentity) { id.LogAhead = ahead })
+	if stored := c.id.Get().LogAhead; ahead.Sub(stored).Abs() > ClockSlack/2 {
+		c.updateIdentityOrWarn(func(id *identity.Identity) { id.LogAhead = ahead })
 	}
 }
 
@@ -82,7 +83,7 @@ func (c *rollbackChecker) recordUptimeNow() {
 func (c *rollbackChecker) askPeersForUptime(ctx context.Context) []history.Uptime {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 	defer cancel()
-	self := c.id.get()
+	self := c.id.Get()
 	all := make([]history.Uptime, len(self.Members))
 	var asked sync.WaitGroup
 	for i, m := range self.Members {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -41,7 +42,7 @@ type otherClustersInArchive struct {
 }
 
 // asArchiveCluster returns the node's cluster as the archive should know it.
-func asArchiveCluster(id nodeIdentity) history.Cluster {
+func asArchiveCluster(id identity.Identity) history.Cluster {
 	birth := history.ClusterCreation{ID: id.ClusterID, Date: id.Origin.Date}
 	return history.Cluster{ClusterCreation: birth, Ancestors: strings.Fields(id.RestoredFrom), Fork: id.Origin.Fork}
 }
@@ -68,7 +69,7 @@ func (c *rollbackChecker) checkRelatedClustersAtStart(ctx context.Context) error
 func (c *rollbackChecker) haltIfArchiveShowsSuccessor(ctx context.Context) error {
 	c.family.mu.Lock()
 	defer c.family.mu.Unlock()
-	pause, known := c.uptime.Get().LastPause(), c.id.get().ClusterID != ""
+	pause, known := c.uptime.Get().LastPause(), c.id.Get().ClusterID != ""
 	listed, failure := archive.ReadFamily(ctx, c.cfg.Archive.Target)
 	c.updateRelatedClustersEvidence(ctx, listed, failure)
 	if ctx.Err() != nil {
@@ -93,7 +94,7 @@ func (c *rollbackChecker) mayHaveMissedSuccessorCluster() bool {
 // remembers. Before it takes a relative for a successor, it asks the other nodes and the archive whether
 // the cluster went on.
 func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, listed history.Clusters, failure error) {
-	self := c.id.get()
+	self := c.id.Get()
 	f := history.Family{
 		Unread:  failure != nil && c.mayHaveMissedSuccessorCluster(),
 		Own:     c.uptime.Get(),
@@ -127,7 +128,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 		return r
 	})
 	if len(f.Successors()) == 0 && len(self.Successors) > 0 {
-		c.updateIdentityOrWarn(func(id *nodeIdentity) { id.Successors = nil })
+		c.updateIdentityOrWarn(func(id *identity.Identity) { id.Successors = nil })
 	}
 
 	c.family.evidence.Set(f)
@@ -141,7 +142,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 func (c *rollbackChecker) writeClusterAncestryToArchive(ctx context.Context) error {
 	c.family.announceMu.Lock()
 	defer c.family.announceMu.Unlock()
-	self := asArchiveCluster(c.id.get())
+	self := asArchiveCluster(c.id.Get())
 	if len(self.Ancestors) == 0 {
 		return nil
 	}
@@ -153,7 +154,7 @@ func (c *rollbackChecker) writeClusterAncestryToArchive(ctx context.Context) err
 		return nil
 	}
 	date, err := archive.AnnounceToAncestors(ctx, c.cfg.Archive.Target, self)
-	c.updateIdentityOrWarn(func(id *nodeIdentity) { id.Origin = restoredClusterForkPoint{self.Fork, date} })
+	c.updateIdentityOrWarn(func(id *identity.Identity) { id.Origin = identity.ForkPoint{Fork: self.Fork, Date: date} })
 	c.family.announced = err == nil
 	return err
 }
@@ -172,7 +173,7 @@ func (c *rollbackChecker) checkSuccessorsBeforeArchiveWrite(ctx context.Context)
 
 // scanOtherClustersInArchive finds out where the other clusters of the archive end.
 func (c *rollbackChecker) scanOtherClustersInArchive(ctx context.Context) {
-	own := c.id.get().ClusterID
+	own := c.id.Get().ClusterID
 	folders, err := target.Folders(ctx, c.cfg.Archive.Target, "")
 	var clusters []*restore.Cluster
 	if err == nil && slices.ContainsFunc(folders, func(name string) bool { return name != own && name != "family" }) {
@@ -185,7 +186,7 @@ func (c *rollbackChecker) scanOtherClustersInArchive(ctx context.Context) {
 
 // sharedArchiveWarnings names the other clusters that write to the archive. It waits for nothing.
 func (c *rollbackChecker) sharedArchiveWarnings() (warnings []idem.Warning) {
-	self, uptime := asArchiveCluster(c.id.get()), c.uptime.Get()
+	self, uptime := asArchiveCluster(c.id.Get()), c.uptime.Get()
 	if uptime.IsPaused() || self.ID == "" {
 		return nil
 	}

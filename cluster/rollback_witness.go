@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/history"
@@ -130,8 +131,8 @@ func (c *rollbackChecker) openWitnesses(ctx context.Context) error {
 	}
 	c.witness = w
 	c.id.SetWitness(w)
-	self := c.id.get()
-	if err := checkClusterNotSuperseded(self); err != nil {
+	self := c.id.Get()
+	if err := identity.CheckClusterNotSuperseded(self); err != nil {
 		return err
 	}
 	had := w.HighestIndexOfNode(self.NodeID, self.Instance)
@@ -147,7 +148,7 @@ func (c *rollbackChecker) openWitnesses(ctx context.Context) error {
 
 // isSoleFoundingMember reports whether nobody else can have written a backup of this cluster. A node
 // that joins a single one also knows of one member only, but that is the other.
-func isSoleFoundingMember(id nodeIdentity) bool {
+func isSoleFoundingMember(id identity.Identity) bool {
 	return id.Initialised && len(id.Members) == 1 && id.Joined == 0
 }
 
@@ -155,7 +156,7 @@ func isSoleFoundingMember(id nodeIdentity) bool {
 // data is an old copy, or whether it was removed or superseded. It does not wait
 // for nodes that do not respond: a quorum is enough to go on.
 func (c *rollbackChecker) askPeersForObjections(ctx context.Context) error {
-	members := c.id.get().Members
+	members := c.id.Get().Members
 	proofs := make(chan string, len(members))
 	var asked sync.WaitGroup
 	for _, m := range members {
@@ -167,7 +168,7 @@ func (c *rollbackChecker) askPeersForObjections(ctx context.Context) error {
 			if err != nil {
 				return
 			}
-			if why := whySupersededByRestore(c.id.get(), reply); why != "" {
+			if why := identity.WhySupersededByRestore(c.id.Get(), reply); why != "" {
 				proofs <- why
 			} else if reply.Halt {
 				proofs <- reply.Refused
@@ -203,7 +204,7 @@ func (c *rollbackChecker) runLocalWitnessWriter(ctx context.Context) {
 // recordIndexesInWitness records what this node has applied, and what its followers have
 // confirmed to it.
 func (c *rollbackChecker) recordIndexesInWitness() {
-	self := c.id.get()
+	self := c.id.Get()
 	c.witness.recordNodeCommittedIndex(self.NodeID, self.Instance, c.host.appliedIndex())
 	for id, index := range c.host.network().Followers().CommitIndexes() {
 		c.witness.recordNodeCommittedIndex(id, self.Instances[id], index)
@@ -211,11 +212,11 @@ func (c *rollbackChecker) recordIndexesInWitness() {
 }
 
 // newOldCopyRefusal refuses data that is older than what the node had confirmed.
-func newOldCopyRefusal(id string, had, has uint64) *handshakeRefusal {
-	r := newFatalHandshakeRefusal("%v. Put the newest data back, or let it join anew: "+
+func newOldCopyRefusal(id string, had, has uint64) *identity.Refusal {
+	r := identity.NewFatalRefusal("%v. Put the newest data back, or let it join anew: "+
 		"onced node remove %s, empty its data directory, onced node add %[2]s=HOST. "+
 		"Without a majority of nodes with current data, run onced recover on one that has it",
 		&OldCopyError{id, had, has}, id)
-	r.halt = true
+	r.Halt = true
 	return r
 }

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/latest"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/fsguard"
@@ -78,7 +79,7 @@ func witnessFileID(entries map[string]externalWitnessEntry) (id string) {
 }
 
 // openExternalWitnesses reads the external witnesses for the first time.
-func (c *rollbackChecker) openExternalWitnesses(ctx context.Context, self nodeIdentity) {
+func (c *rollbackChecker) openExternalWitnesses(ctx context.Context, self identity.Identity) {
 	add := func(source, path string, regular bool) {
 		if absolute, err := filepath.Abs(path); err == nil {
 			path = absolute
@@ -126,8 +127,8 @@ func (c *rollbackChecker) checkExternalWitness(
 	defer c.uncheckedMu.Unlock()
 	if w.State == history.Compared {
 		// That must be durable before the file is written, or the next start would take the node's own progress for a loss.
-		if err := c.id.update(func(id *nodeIdentity) {
-			id.Unchecked = withMapEntry(id.Unchecked, ext.source, allStartsChecked)
+		if err := c.id.Update(func(id *identity.Identity) {
+			id.Unchecked = identity.WithMapEntry(id.Unchecked, ext.source, allStartsChecked)
 		}); err != nil {
 			return nil, w.State, err
 		}
@@ -162,7 +163,7 @@ func (c *rollbackChecker) readExternalWitness(
 		found, problem = nil, ext.path+" is malformed: "+err.Error()
 	}
 
-	self := c.id.get()
+	self := c.id.Get()
 	own := found[self.NodeID]
 	if own.Instance != self.Instance {
 		own = externalWitnessEntry{}
@@ -214,7 +215,7 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 	}
 
 	c.recordIndexesInWitness()
-	self := c.id.get()
+	self := c.id.Get()
 	entries := map[string]externalWitnessEntry{}
 	for id, disk := range c.witness.copyIndexesByNode() {
 		entries[id] = externalWitnessEntry{Instance: disk.Instance, Index: disk.Index}
@@ -230,7 +231,7 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 		return err
 	}
 	ext.indexStoredAt = time.Now()
-	_ = c.id.update(func(id *nodeIdentity) { // on a full disk, the earlier index stays
+	_ = c.id.Update(func(id *identity.Identity) { // on a full disk, the earlier index stays
 		note := id.Witnesses[ext.source]
 		note.Index = own.Index
 		id.Witnesses[ext.source] = note
@@ -243,7 +244,7 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 func (c *rollbackChecker) adoptExternalWitness(
 	ctx context.Context, ext *externalWitnessFile, found map[string]externalWitnessEntry, state history.WitnessState,
 ) error {
-	self := c.id.get()
+	self := c.id.Get()
 	file := witnessFileID(found)
 	if file == "" || file == self.Witnesses[ext.source].ID { // the latter is an earlier copy
 		file = rand.Text()
@@ -264,9 +265,9 @@ func (c *rollbackChecker) adoptExternalWitness(
 	if ext.evidence.Get().State == history.Compared {
 		left = self.Progress
 	}
-	err := c.id.update(func(id *nodeIdentity) {
-		id.Witnesses = withMapEntry(id.Witnesses, ext.source, id.Witnesses[ext.source].Adopt(ext.path, file, left))
-		id.Unchecked = withMapEntry(id.Unchecked, ext.source, allStartsChecked)
+	err := c.id.Update(func(id *identity.Identity) {
+		id.Witnesses = identity.WithMapEntry(id.Witnesses, ext.source, id.Witnesses[ext.source].Adopt(ext.path, file, left))
+		id.Unchecked = identity.WithMapEntry(id.Unchecked, ext.source, allStartsChecked)
 	})
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/history"
@@ -18,7 +19,7 @@ import (
 
 const askLeaderEvery = 250 * time.Millisecond
 
-// allStartsChecked in nodeIdentity.Unchecked says that a source has checked every start. Version 0.4.0 deletes
+// allStartsChecked in identity.Identity.Unchecked says that a source has checked every start. Version 0.4.0 deletes
 // such an entry before it writes to that source, and so rewrites the identity without the witness records,
 // which it does not keep up to date. After a downgrade and another upgrade, those would take its writes
 // for a loss.
@@ -26,7 +27,7 @@ const allStartsChecked = math.MaxUint64
 
 // indexAtFirstUncheckedStart returns where the data ended at the first start that a source has not checked,
 // which may be this one.
-func indexAtFirstUncheckedStart(id nodeIdentity, source string) uint64 {
+func indexAtFirstUncheckedStart(id identity.Identity, source string) uint64 {
 	if index, unchecked := id.Unchecked[source]; unchecked {
 		return min(id.Progress, index)
 	}
@@ -49,7 +50,7 @@ func (c *rollbackChecker) recordStartEndingWitnessWait() error {
 // awaitWitnessOrLeaderApproval reports whether the witness, a leader or the operator has cleared the data. It
 // returns false when the node closes or halts. showWhy gets the reason for the wait, and its remedy.
 func (c *rollbackChecker) awaitWitnessOrLeaderApproval(ctx context.Context, showWhy func(string)) bool {
-	known := slices.Concat(c.id.get().Members, c.cfg.Members)
+	known := slices.Concat(c.id.Get().Members, c.cfg.Members)
 	leader := ""
 	for logged := false; !c.host.isHalted(); logged = true {
 		d := c.decideFromEvidence(leader != "")
@@ -81,7 +82,7 @@ func (c *rollbackChecker) awaitWitnessOrLeaderApproval(ctx context.Context, show
 
 // findLeaderToApproveData asks the nodes once, and returns the id of one that vouches for this node's data, or
 // "". It also returns whom to ask next time: the leader may have joined while this node was down.
-func (c *rollbackChecker) findLeaderToApproveData(ctx context.Context, nodes []Member) (leader string, next []Member) {
+func (c *rollbackChecker) findLeaderToApproveData(ctx context.Context, nodes []identity.Member) (leader string, next []identity.Member) {
 	ctx, cancel := context.WithTimeout(ctx, defaultCallTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards the results
@@ -96,7 +97,7 @@ func (c *rollbackChecker) findLeaderToApproveData(ctx context.Context, nodes []M
 			reply, vouches := c.askLeaderToApproveData(ctx, m.Address)
 			mu.Lock()
 			defer mu.Unlock()
-			next = append(append(next, m), membersFromProto(reply.GetMembers())...)
+			next = append(append(next, m), identity.MembersFromProto(reply.GetMembers())...)
 			if vouches {
 				leader = reply.NodeId
 				cancel()
@@ -120,8 +121,8 @@ func (c *rollbackChecker) askLeaderToApproveData(ctx context.Context, addr strin
 	if err != nil {
 		return nil, false
 	}
-	self := c.id.get()
-	if checkHelloReply(self, self.memberIDAtAddress(addr), reply) != nil {
+	self := c.id.Get()
+	if identity.CheckHelloReply(self, self.MemberIDAtAddress(addr), reply) != nil {
 		return nil, false
 	}
 	return reply, committed && reply.KnownInstance == self.Instance
@@ -132,12 +133,12 @@ func (c *rollbackChecker) askLeaderToApproveData(ctx context.Context, addr strin
 func (c *rollbackChecker) storeIndexForUncheckedWitnesses() error {
 	c.uncheckedMu.Lock()
 	defer c.uncheckedMu.Unlock()
-	return c.id.update(func(id *nodeIdentity) {
+	return c.id.Update(func(id *identity.Identity) {
 		paths := map[string]string{}
 		for _, ext := range c.externalWitnesses {
 			paths[ext.source] = ext.path
 			if ext.evidence.Get().State != history.Compared {
-				id.Unchecked = withMapEntry(id.Unchecked, ext.source, ext.uncheckedSince.Load())
+				id.Unchecked = identity.WithMapEntry(id.Unchecked, ext.source, ext.uncheckedSince.Load())
 			}
 		}
 		for name, note := range id.Witnesses {

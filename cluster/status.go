@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -258,7 +259,7 @@ func (n *Node) memberStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeStat
 // ownNodeInfo returns what this node announces through the log.
 func (n *Node) ownNodeInfo() *fsmpb.Node {
 	return &fsmpb.Node{
-		Id: n.cfg.NodeID, Instance: n.id.get().Instance,
+		Id: n.cfg.NodeID, Instance: n.id.Get().Instance,
 		HttpAddress: n.cfg.HTTPAdvertise, PeerAddress: n.cfg.PeerAdvertise, Version: n.cfg.Version,
 	}
 }
@@ -336,28 +337,28 @@ func (n *Node) syncIdentityFromState(ctx context.Context) {
 
 		n.membersTag.Store(hashMemberHTTPAddresses(nodes))
 		n.SetWarnings("address", n.advertisedAddressMismatchWarnings()...)
-		if have := n.id.get().ClusterID; have != "" && have != clusterID {
+		if have := n.id.Get().ClusterID; have != "" && have != clusterID {
 			n.halt(&HaltError{ExitCode: ExitRefused, Err: fmt.Errorf(
 				"the data of %s belongs to cluster %s, its identity.json to %s: put the right disk back",
 				n.cfg.NodeID, clusterID, have)})
 			return
 		}
 
-		was, members := n.id.get(), n.members()
-		next := was.clone()
+		was, members := n.id.Get(), n.members()
+		next := was.Clone()
 		next.ClusterID, next.RestoredFrom = clusterID, cmp.Or(former, was.RestoredFrom)
-		next.updatePeerDisksFromLog(nodes)
+		next.UpdatePeerDisksFromLog(nodes)
 		if len(members) > 0 {
 			next.Members = members
 		}
-		next.Joining = next.Joining && !next.isMember(next.NodeID)
+		next.Joining = next.Joining && !next.IsMember(next.NodeID)
 		for id, instance := range was.Instances {
 			if next.Instances[id] != instance {
 				n.net.Followers().Forget(id) // another disk had confirmed that
 			}
 		}
 
-		err := n.id.update(func(id *nodeIdentity) {
+		err := n.id.Update(func(id *identity.Identity) {
 			id.ClusterID, id.RestoredFrom = next.ClusterID, next.RestoredFrom
 			id.Members, id.Joining = next.Members, next.Joining
 			id.Instances, id.Came, id.Removed = next.Instances, next.Came, next.Removed

@@ -1,4 +1,4 @@
-package cluster
+package identity
 
 import (
 	"path/filepath"
@@ -13,13 +13,13 @@ const (
 	previousReleaseLevel = 8
 )
 
-// checkDataFeatureLevel refuses the data in dir if this version, which knows the feature levels up to known,
+// CheckDataFeatureLevel refuses the data in dir if this version, which knows the feature levels up to known,
 // cannot use it. The caller must call it before anything is written.
-func checkDataFeatureLevel(dir, version string, known uint32) error {
+func CheckDataFeatureLevel(dir, version string, known uint32) error {
 	if dir == "" {
 		return nil
 	}
-	id, err := readIdentity(filepath.Join(dir, identityFile))
+	id, err := ReadFile(filepath.Join(dir, FileName))
 	if id.Level == 0 { // e7d9c7e had no levels
 		if err := oldrelease.Check(dir); err != nil {
 			return storage.Refusef("%w", err)
@@ -37,14 +37,14 @@ func checkDataFeatureLevel(dir, version string, known uint32) error {
 
 // checkPeerFeatureLevel refuses a node that does not know the active level, or the level of the previous
 // release. theirs is the highest feature level that the node id knows. A newer node is never refused.
-func checkPeerFeatureLevel(self nodeIdentity, id string, theirs uint32) *handshakeRefusal {
+func checkPeerFeatureLevel(self Identity, id string, theirs uint32) *Refusal {
 	if theirs = max(theirs, 1); theirs < self.Level {
-		return newFatalHandshakeRefusal("the cluster is at feature level %d, and %s knows only %d: "+
+		return NewFatalRefusal("the cluster is at feature level %d, and %s knows only %d: "+
 			"start onced %s or later there", self.Level, id, theirs, self.LevelVersion)
 	}
 	// This is not fatal: the old nodes go on, and the new one can be put back.
 	if theirs < previousReleaseLevel && self.Knows >= previousReleaseLevel {
-		return newHandshakeRefusal("%s runs a version that is too old to work beside that of %s. "+
+		return newRefusal("%s runs a version that is too old to work beside that of %s. "+
 			"Without downtime: put the former version back on %[2]s, upgrade all nodes to %[3]s, and then to the new version. "+
 			"With a short stop: stop all nodes, and start all in the new version (docs/run/upgrade.md#from-an-older-release)",
 			id, self.NodeID, previousRelease)
@@ -52,8 +52,8 @@ func checkPeerFeatureLevel(self nodeIdentity, id string, theirs uint32) *handsha
 	return nil
 }
 
-// raiseFeatureLevel records the feature level of the data, and a version that knows it.
-func (id *nodeIdentity) raiseFeatureLevel(level uint32, version string) {
+// RaiseFeatureLevel records the feature level of the data, and a version that knows it.
+func (id *Identity) RaiseFeatureLevel(level uint32, version string) {
 	if level > max(id.Level, 1) {
 		id.Level, id.LevelVersion = level, version
 	}

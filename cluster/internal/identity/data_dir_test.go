@@ -1,4 +1,4 @@
-package cluster
+package identity
 
 import (
 	"testing"
@@ -9,9 +9,9 @@ import (
 // A node that has started before does not start on an emptied log: it has forgotten its votes.
 func TestAnInitialisedNodeRefusesAnEmptyLog(t *testing.T) {
 	t.Parallel()
-	id := nodeIdentity{NodeID: "n1", Initialised: true}
-	assertHaltError(t, checkRaftStateNotLost(id, false), storage.ExitRefused, "Put the old disk back")
-	if err := checkRaftStateNotLost(id, true); err != nil {
+	id := Identity{NodeID: "n1", Initialised: true}
+	assertHaltError(t, CheckRaftStateNotLost(id, false), storage.ExitRefused, "Put the old disk back")
+	if err := CheckRaftStateNotLost(id, true); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,4 +1,4 @@
-package cluster
+package identity
 
 import (
 	"strings"
@@ -23,9 +23,9 @@ func TestStaleMemberStateDoesNotReadmitAPeersReplacedDisk(t *testing.T) {
 	}
 	history = append(history, &fsmpb.NodeState{Node: &fsmpb.Node{Id: "n2", Instance: "third"}, Joined: 200})
 	for _, older := range history {
-		id := nodeIdentity{NodeID: "n1", Initialised: true}.clone()
-		id.updatePeerDisksFromLog(history)
-		id.updatePeerDisksFromLog([]*fsmpb.NodeState{older})
+		id := Identity{NodeID: "n1", Initialised: true}.Clone()
+		id.UpdatePeerDisksFromLog(history)
+		id.UpdatePeerDisksFromLog([]*fsmpb.NodeState{older})
 		if r := checkPeerDiskIdentity(id, "n2", "third", 200); r != nil {
 			t.Errorf("after %v the present disk is refused: %v", older, r)
 		}
@@ -39,7 +39,7 @@ func TestStaleMemberStateDoesNotReadmitAPeersReplacedDisk(t *testing.T) {
 
 func TestAReplacementDiskIsAcceptedDespiteTheOldDisksID(t *testing.T) {
 	t.Parallel()
-	id := nodeIdentity{NodeID: "n1", Initialised: true, Instances: map[string]string{"n2": "first"}, Came: map[string]uint64{"n2": 100}}
+	id := Identity{NodeID: "n1", Initialised: true, Instances: map[string]string{"n2": "first"}, Came: map[string]uint64{"n2": 100}}
 	if r := checkPeerDiskIdentity(id, "n2", "second", 100); r != nil {
 		t.Errorf("a disk that has joined is refused while its predecessor's id is still stored: %v", r)
 	}
@@ -51,7 +51,7 @@ func TestAReplacementDiskIsAcceptedDespiteTheOldDisksID(t *testing.T) {
 // After the first start, handshakes are still checked: who accepts whom.
 func TestHandshakeRefusesForeignWipedAndRemovedNodes(t *testing.T) {
 	t.Parallel()
-	self := nodeIdentity{
+	self := Identity{
 		NodeID: "n1", Instance: "i1", ClusterID: "c1", Initialised: true, Members: threeMembers,
 		Instances: map[string]string{"n1": "i1", "n2": "i2", "n3": "i3", "n4": "i4"},
 		Removed:   map[string]bool{"n4": true},
@@ -83,13 +83,13 @@ func TestHandshakeRefusesForeignWipedAndRemovedNodes(t *testing.T) {
 			func(h *peerpb.Hello) { h.Initialised, h.Members = false, h.Members[:2] }, "lists differ", true,
 		},
 	} {
-		h := &peerpb.Hello{NodeId: "n2", Instance: "i2", ClusterId: "c1", Initialised: true, Members: membersToProto(threeMembers)}
+		h := &peerpb.Hello{NodeId: "n2", Instance: "i2", ClusterId: "c1", Initialised: true, Members: MembersToProto(threeMembers)}
 		c.change(h)
 		got := checkHello(self, h)
-		if (got == nil) != (c.want == "") || (got != nil && (!strings.Contains(got.message, c.want) || got.fatal != c.fatal)) {
+		if (got == nil) != (c.want == "") || (got != nil && (!strings.Contains(got.Message, c.want) || got.Fatal != c.fatal)) {
 			t.Errorf("hello %q: refusal = %+v, want %q (empty: none), fatal %t", name, got, c.want, c.fatal)
 		}
-		if r := newHelloReply(self, transport.ConnPeer, h, time.Now(), "v"); (r.Refused == "") != (got == nil) {
+		if r := NewHelloReply(self, transport.ConnPeer, h, time.Now(), "v"); (r.Refused == "") != (got == nil) {
 			t.Errorf("hello %q: the reply's refusal is %q, want it to agree with the check's, %+v",
 				name, r.Refused, got)
 		}
@@ -97,7 +97,7 @@ func TestHandshakeRefusesForeignWipedAndRemovedNodes(t *testing.T) {
 
 	// Only the node itself can judge how far its disk has got: it may have got
 	// further since the hello.
-	r := newHelloReply(self, transport.ConnPeer, &peerpb.Hello{NodeId: "n3", Instance: "i3", Initialised: true}, time.Now(), "v")
+	r := NewHelloReply(self, transport.ConnPeer, &peerpb.Hello{NodeId: "n3", Instance: "i3", Initialised: true}, time.Now(), "v")
 	if r.KnownIndex != 7 || r.Refused != "" {
 		t.Errorf("reply to a member's hello: witnessed index %d, refusal %q; want 7 and no refusal",
 			r.KnownIndex, r.Refused)
@@ -105,7 +105,7 @@ func TestHandshakeRefusesForeignWipedAndRemovedNodes(t *testing.T) {
 
 	// A removed disk that still runs must stop. A new one under its id only waits.
 	for instance, halt := range map[string]bool{"i4": true, "new": false} {
-		r := newHelloReply(self, transport.ConnPeer,
+		r := NewHelloReply(self, transport.ConnPeer,
 			&peerpb.Hello{NodeId: "n4", Instance: instance, Initialised: true}, time.Now(), "v")
 		if r.Refused == "" || r.Halt != halt {
 			t.Errorf("hello of a removed node with disk %q: refusal %q, halt %v; want a refusal and halt %v",
@@ -125,9 +125,9 @@ func (w witnessedIndexes) HighestIndexOfNode(id, instance string) uint64 {
 // refuse.
 func TestFirstStartValidatesHandshakeReplies(t *testing.T) {
 	t.Parallel()
-	self := nodeIdentity{NodeID: "n2", Instance: "i2", Members: threeMembers}
+	self := Identity{NodeID: "n2", Instance: "i2", Members: threeMembers}
 	good := func() *peerpb.HelloReply {
-		return &peerpb.HelloReply{NodeId: "n1", Instance: "i1", Members: membersToProto(threeMembers)}
+		return &peerpb.HelloReply{NodeId: "n1", Instance: "i1", Members: MembersToProto(threeMembers)}
 	}
 
 	for name, c := range map[string]struct {
@@ -149,8 +149,8 @@ func TestFirstStartValidatesHandshakeReplies(t *testing.T) {
 	} {
 		r := good()
 		c.change(r)
-		got := checkHelloReplyBeforeBootstrap(self, Member{ID: "n1", Address: "h1:1"}, r)
-		if (got == nil) != (c.want == "") || (got != nil && (!strings.Contains(got.message, c.want) || got.fatal != c.fatal)) {
+		got := CheckHelloReplyBeforeBootstrap(self, Member{ID: "n1", Address: "h1:1"}, r)
+		if (got == nil) != (c.want == "") || (got != nil && (!strings.Contains(got.Message, c.want) || got.Fatal != c.fatal)) {
 			t.Errorf("hello reply %q before the bootstrap: refusal = %+v, want %q (empty: none), fatal %t",
 				name, got, c.want, c.fatal)
 		}

@@ -1,4 +1,4 @@
-package cluster
+package identity
 
 import (
 	"regexp"
@@ -16,9 +16,9 @@ type Member struct {
 	Learner bool   `json:"learner,omitzero"` // it has all data and no vote
 }
 
-var nodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+var NodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-func membersToProto(ms []Member) []*peerpb.Member {
+func MembersToProto(ms []Member) []*peerpb.Member {
 	out := make([]*peerpb.Member, len(ms))
 	for i, m := range ms {
 		out[i] = &peerpb.Member{Id: m.ID, Address: m.Address, Learner: m.Learner}
@@ -26,7 +26,7 @@ func membersToProto(ms []Member) []*peerpb.Member {
 	return out
 }
 
-func membersFromProto(ms []*peerpb.Member) []Member {
+func MembersFromProto(ms []*peerpb.Member) []Member {
 	out := make([]Member, len(ms))
 	for i, m := range ms {
 		out[i] = Member{m.GetId(), m.GetAddress(), m.GetLearner()}
@@ -34,7 +34,7 @@ func membersFromProto(ms []*peerpb.Member) []Member {
 	return out
 }
 
-func formatMembers(ms []Member) string {
+func FormatMembers(ms []Member) string {
 	s := make([]string, len(ms))
 	for i, m := range ms {
 		s[i] = m.ID + "=" + m.Address
@@ -45,8 +45,8 @@ func formatMembers(ms []Member) string {
 	return strings.Join(s, ",")
 }
 
-// addressOverrides is what Readdress has left in the identity.
-type addressOverrides struct {
+// AddressOverrides is what Readdress has left in the identity.
+type AddressOverrides struct {
 	Addresses map[string]string `json:"addresses"` // by node id
 	// UpTo is where the log ended at the next start; 0: there was none yet. Later configurations
 	// are left as they are, so that a node can move again.
@@ -55,8 +55,8 @@ type addressOverrides struct {
 	Logged bool `json:"logged,omitzero"`
 }
 
-// applyToConfiguration returns the configuration of a log index with the new addresses.
-func (o addressOverrides) applyToConfiguration(index uint64, c raft.Configuration) raft.Configuration {
+// ApplyToConfiguration returns the configuration of a log index with the new addresses.
+func (o AddressOverrides) ApplyToConfiguration(index uint64, c raft.Configuration) raft.Configuration {
 	if index > o.UpTo {
 		return c
 	}

@@ -1,4 +1,4 @@
-package cluster
+package identity
 
 import (
 	"encoding/hex"
@@ -23,13 +23,13 @@ import (
 	"github.com/onced/onced/internal/history"
 )
 
-const identityFile = "identity.json"
+const FileName = "identity.json"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// nodeIdentity says who this node is. It is kept outside the log: an empty log must not
+// Identity says who this node is. It is kept outside the log: an empty log must not
 // pass for a new node, nor a wiped disk for the old one.
-type nodeIdentity struct {
+type Identity struct {
 	ClusterID string `json:"clusterId"` // empty until the first log entry has set it
 	NodeID    string `json:"nodeId"`
 	// Instance is random and made with the data directory. The same node id with
@@ -68,19 +68,19 @@ type nodeIdentity struct {
 	// part, where the data ended then, or else allStartsChecked. OldCopy is set once such a source has objected:
 	// then the node does not start.
 	Unchecked map[string]uint64 `json:"unchecked,omitempty"`
-	OldCopy   storedLogLoss     `json:"oldCopy,omitzero"`
+	OldCopy   LogLoss           `json:"oldCopy,omitzero"`
 	// Witnesses has a record of each externalWitnessFile that the node has written.
 	Witnesses   map[string]history.WitnessRecord `json:"witnesses,omitempty"`
 	EmptyStarts history.EmptyStarts              `json:"emptyStarts,omitempty"`
 	// Origin is zero in a cluster that was founded, or restored by version 0.4.0 or older.
-	Origin restoredClusterForkPoint `json:"origin,omitzero"`
-	Uptime history.Uptime           `json:"runs,omitzero"`
+	Origin ForkPoint      `json:"origin,omitzero"`
+	Uptime history.Uptime `json:"runs,omitzero"`
 	// LogAhead is how far log time is ahead of the clock, as after --not-before.
 	LogAhead fsm.Time `json:"logAheadUs,omitzero"`
 	// Successors were found in the archive. Unlike Successor, they can be overruled.
 	Successors []history.ClusterCreation `json:"successors,omitempty"`
 	// Readdressed is zero unless an operator has given the members new addresses.
-	Readdressed addressOverrides `json:"readdressed,omitzero"`
+	Readdressed AddressOverrides `json:"readdressed,omitzero"`
 
 	// The fields below are not in the file.
 	Knows    uint32  `json:"-"` // the highest feature level of this version
@@ -94,14 +94,14 @@ type Witness interface {
 }
 
 // witnessedIndex returns the highest index that a disk is known to have had.
-func (id nodeIdentity) witnessedIndex(node, instance string) uint64 {
+func (id Identity) witnessedIndex(node, instance string) uint64 {
 	if id.Witness == nil {
 		return 0
 	}
 	return id.Witness.HighestIndexOfNode(node, instance)
 }
 
-func (id nodeIdentity) clone() nodeIdentity {
+func (id Identity) Clone() Identity {
 	id.Members = slices.Clone(id.Members)
 	id.Instances = maps.Clone(id.Instances)
 	if id.Instances == nil {
@@ -112,12 +112,12 @@ func (id nodeIdentity) clone() nodeIdentity {
 	return id
 }
 
-func (id nodeIdentity) isMember(nodeID string) bool {
+func (id Identity) IsMember(nodeID string) bool {
 	return slices.ContainsFunc(id.Members, func(m Member) bool { return m.ID == nodeID })
 }
 
-// updatePeerDisksFromLog updates the known disks from the nodes in the log.
-func (id *nodeIdentity) updatePeerDisksFromLog(nodes []*fsmpb.NodeState) {
+// UpdatePeerDisksFromLog updates the known disks from the nodes in the log.
+func (id *Identity) UpdatePeerDisksFromLog(nodes []*fsmpb.NodeState) {
 	for _, x := range nodes {
 		node := x.Node
 		if node.Id == id.NodeID || node.Instance == "" {
@@ -130,18 +130,18 @@ func (id *nodeIdentity) updatePeerDisksFromLog(nodes []*fsmpb.NodeState) {
 		}
 		id.Instances[node.Id] = node.Instance
 		if x.Joined > 0 {
-			id.Came = withMapEntry(id.Came, node.Id, x.Joined)
+			id.Came = WithMapEntry(id.Came, node.Id, x.Joined)
 		}
 		// Until the new disk has joined, an invitation leaves the former one known.
 		if x.Wish == fsmpb.NodeWish_NODE_WISH_OUT || x.Join != nil && x.Joined == 0 {
-			id.Removed = withMapEntry(id.Removed, node.Id, true)
+			id.Removed = WithMapEntry(id.Removed, node.Id, true)
 		} else {
 			delete(id.Removed, node.Id)
 		}
 	}
 }
 
-func withMapEntry[V any](m map[string]V, key string, value V) map[string]V {
+func WithMapEntry[V any](m map[string]V, key string, value V) map[string]V {
 	if m == nil {
 		m = map[string]V{}
 	}
@@ -149,52 +149,52 @@ func withMapEntry[V any](m map[string]V, key string, value V) map[string]V {
 	return m
 }
 
-// identityFileEnvelope is the content of identity.json. A damaged file must not be believed:
+// envelope is the content of identity.json. A damaged file must not be believed:
 // a node that forgets an instance would let a wiped disk vote.
-type identityFileEnvelope struct {
+type envelope struct {
 	Format   int            `json:"format"`
 	Identity jsontext.Value `json:"identity"`
 	CRC32C   string         `json:"crc32c"` // of the identity member, without white space
 }
 
-const identityFormat = 1
+const fileFormat = 1
 
-// identityStore holds the identity in memory and in its file.
-type identityStore struct {
+// Store holds the identity in memory and in its file.
+type Store struct {
 	path     string        // empty: in memory only
-	progress func() uint64 // returns nodeIdentity.Progress; nil: 0
-	witness  Witness       // nodeIdentity.Witness
+	progress func() uint64 // returns Identity.Progress; nil: 0
+	witness  Witness       // Identity.Witness
 
 	writing    sync.Mutex // orders the updates; get does not wait for their disk
 	identityMu sync.Mutex // guards current
-	current    nodeIdentity
+	current    Identity
 }
 
-// openIdentity reads the identity in dir, or creates one on the first start, with a
+// Open reads the identity in dir, or creates one on the first start, with a
 // random instance and not initialised. If dir is empty, it is kept in memory. It
 // must be called before storage.Open, which refuses data without an identity.
-func openIdentity(dir, nodeID string, members []Member, rand io.Reader) (*identityStore, error) {
-	fresh := func() (nodeIdentity, error) {
+func Open(dir, nodeID string, members []Member, rand io.Reader) (*Store, error) {
+	fresh := func() (Identity, error) {
 		var b [16]byte
 		if _, err := io.ReadFull(rand, b[:]); err != nil {
-			return nodeIdentity{}, fmt.Errorf("cluster: no randomness for the instance: %w", err)
+			return Identity{}, fmt.Errorf("cluster: no randomness for the instance: %w", err)
 		}
 		instance := hex.EncodeToString(b[:])
-		return nodeIdentity{
+		return Identity{
 			NodeID: nodeID, Instance: instance, Members: slices.Clone(members),
 			Instances: map[string]string{nodeID: instance},
 		}, nil
 	}
 	if dir == "" {
 		id, err := fresh()
-		return &identityStore{current: id}, err
+		return &Store{current: id}, err
 	}
 
 	if err := fsowner.MkdirAll(dir, 0o700); err != nil {
 		return nil, storage.Refusef("data directory %s cannot be created: %w", dir, err)
 	}
-	s := &identityStore{path: filepath.Join(dir, identityFile)}
-	id, err := readIdentity(s.path)
+	s := &Store{path: filepath.Join(dir, FileName)}
+	id, err := ReadFile(s.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		// Two processes that start at once must not both create one.
 		unlock, err := storage.Lock(dir)
@@ -221,23 +221,23 @@ func openIdentity(dir, nodeID string, members []Member, rand io.Reader) (*identi
 	if !id.Initialised {
 		// The list can be corrected until raft has run. After that the log has the
 		// members.
-		return s, s.update(func(id *nodeIdentity) { id.Members = slices.Clone(members) })
+		return s, s.Update(func(id *Identity) { id.Members = slices.Clone(members) })
 	}
 	return s, nil
 }
 
-func (s *identityStore) create(dir string, fresh func() (nodeIdentity, error)) error {
-	if id, err := readIdentity(s.path); err == nil {
+func (s *Store) create(dir string, fresh func() (Identity, error)) error {
+	if id, err := ReadFile(s.path); err == nil {
 		return storage.Refusef("data directory %s is just being set up by another process, as node %s", dir, id.NodeID)
 	}
-	if err := refuseDataWithoutIdentity(dir); err != nil {
+	if err := RefuseDataWithoutIdentity(dir); err != nil {
 		return err
 	}
 	id, err := fresh()
 	if err != nil {
 		return err
 	}
-	if err := writeIdentity(s.path, id); err != nil {
+	if err := WriteFile(s.path, id); err != nil {
 		return storage.Refusef("%s cannot be written: %w", s.path, err)
 	}
 	s.current = id
@@ -245,105 +245,105 @@ func (s *identityStore) create(dir string, fresh func() (nodeIdentity, error)) e
 }
 
 // InMemory returns a store of id that has no file.
-func InMemory(id nodeIdentity) *identityStore { return &identityStore{current: id} }
+func InMemory(id Identity) *Store { return &Store{current: id} }
 
-// SetKnownLevel sets nodeIdentity.Knows. Call it before other goroutines use the store.
-func (s *identityStore) SetKnownLevel(level uint32) { s.current.Knows = level }
+// SetKnownLevel sets Identity.Knows. Call it before other goroutines use the store.
+func (s *Store) SetKnownLevel(level uint32) { s.current.Knows = level }
 
-// SetProgressSource says where nodeIdentity.Progress comes from. Call it before other goroutines use the store.
-func (s *identityStore) SetProgressSource(progress func() uint64) { s.progress = progress }
+// SetProgressSource says where Identity.Progress comes from. Call it before other goroutines use the store.
+func (s *Store) SetProgressSource(progress func() uint64) { s.progress = progress }
 
 // SetWitness says what handshakes tell other nodes about their disks. Call it before other goroutines use the store.
-func (s *identityStore) SetWitness(w Witness) { s.witness = w }
+func (s *Store) SetWitness(w Witness) { s.witness = w }
 
-// get returns a copy of the identity.
-func (s *identityStore) get() nodeIdentity {
+// Get returns a copy of the identity.
+func (s *Store) Get() Identity {
 	var progress uint64
 	if s.progress != nil {
 		progress = s.progress()
 	}
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
-	id := s.current.clone()
+	id := s.current.Clone()
 	id.Progress, id.Witness = progress, s.witness
 	return id
 }
 
-// update changes the identity, durably before it returns. After an error nothing
+// Update changes the identity, durably before it returns. After an error nothing
 // has changed. If f changes nothing, nothing is written.
-func (s *identityStore) update(f func(*nodeIdentity)) error {
+func (s *Store) Update(f func(*Identity)) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	next := s.current.clone()
+	next := s.current.Clone()
 	f(&next)
-	if reflect.DeepEqual(next.clone(), s.current.clone()) {
+	if reflect.DeepEqual(next.Clone(), s.current.Clone()) {
 		return nil
 	}
 	if s.path != "" {
-		if err := writeIdentity(s.path, next); err != nil {
+		if err := WriteFile(s.path, next); err != nil {
 			return fmt.Errorf("cluster: %s cannot be written: %w", s.path, err)
 		}
 	}
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
-	s.current = next.clone()
+	s.current = next.Clone()
 	return nil
 }
 
-func readIdentity(path string) (nodeIdentity, error) {
+func ReadFile(path string) (Identity, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return nodeIdentity{}, err
+		return Identity{}, err
 	}
 
-	var doc identityFileEnvelope
+	var doc envelope
 	if err := json.Unmarshal(b, &doc, json.RejectUnknownMembers(true)); err != nil {
-		return nodeIdentity{}, fmt.Errorf("not an identity: %w", err)
+		return Identity{}, fmt.Errorf("not an identity: %w", err)
 	}
-	if doc.Format != identityFormat {
-		return nodeIdentity{}, fmt.Errorf("format %d is not known to this version", doc.Format)
+	if doc.Format != fileFormat {
+		return Identity{}, fmt.Errorf("format %d is not known to this version", doc.Format)
 	}
 	if err := doc.Identity.Compact(); err != nil {
-		return nodeIdentity{}, fmt.Errorf("not an identity: %w", err)
+		return Identity{}, fmt.Errorf("not an identity: %w", err)
 	}
-	if sum := identityChecksum(doc.Identity); sum != doc.CRC32C {
-		return nodeIdentity{}, fmt.Errorf("checksum %s, expected %q", sum, doc.CRC32C)
+	if sum := checksum(doc.Identity); sum != doc.CRC32C {
+		return Identity{}, fmt.Errorf("checksum %s, expected %q", sum, doc.CRC32C)
 	}
 
-	var id nodeIdentity // ignores members that a later version has added
+	var id Identity // ignores members that a later version has added
 	if err := json.Unmarshal(doc.Identity, &id); err != nil {
-		return nodeIdentity{}, fmt.Errorf("not an identity: %w", err)
+		return Identity{}, fmt.Errorf("not an identity: %w", err)
 	}
 	if id.NodeID == "" || id.Instance == "" {
-		return nodeIdentity{}, errors.New("no node id or instance in it")
+		return Identity{}, errors.New("no node id or instance in it")
 	}
-	return id.clone(), nil
+	return id.Clone(), nil
 }
 
-func identityChecksum(b []byte) string { return fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli)) }
+func checksum(b []byte) string { return fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli)) }
 
-// writeIdentity replaces the file atomically: new file, fsync, rename, fsync of the
+// WriteFile replaces the file atomically: new file, fsync, rename, fsync of the
 // directory. Without the last, a power cut could bring the old file back.
-func writeIdentity(path string, id nodeIdentity) error {
+func WriteFile(path string, id Identity) error {
 	inner, err := json.Marshal(id, json.Deterministic(true))
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(identityFileEnvelope{identityFormat, inner, identityChecksum(inner)}, jsontext.Multiline(true))
+	b, err := json.Marshal(envelope{fileFormat, inner, checksum(inner)}, jsontext.Multiline(true))
 	if err != nil {
 		return err
 	}
 	return fsowner.ReplaceFile(path, append(b, '\n'), fsowner.ReplaceOptions{})
 }
 
-// storedLogLoss is a history.Loss in the identity.
-type storedLogLoss struct {
+// LogLoss is a history.Loss in the identity.
+type LogLoss struct {
 	Had uint64 `json:"had"`
 	Has uint64 `json:"has"`
 }
 
-// restoredClusterForkPoint is where and when a restored or recovered cluster began. A node that joins learns it from the archive.
-type restoredClusterForkPoint struct {
+// ForkPoint is where and when a restored or recovered cluster began. A node that joins learns it from the archive.
+type ForkPoint struct {
 	Fork history.Fork `json:"fork"`
 	Date fsm.Time     `json:"dateUs,omitzero"`
 }
