@@ -20,9 +20,10 @@ const (
 
 // logTimeWatcherHost is what a logTimeWatcher needs of its node.
 type logTimeWatcherHost interface {
-	isLeader() bool
-	checkIsEstablishedLeader() error
-	lastEntryTime() fsm.Time
+	IsLeader() bool
+	CheckIsEstablishedLeader() error
+	LeadersPong() *peerpb.Pong // nil unless another node leads and responds
+	LastEntryTime() fsm.Time
 	SetWarnings(source string, warnings ...idem.Warning)
 }
 
@@ -33,8 +34,6 @@ type logTimeWatcher struct {
 	clock *logClock
 	log   *slog.Logger
 
-	leadersPong func() *peerpb.Pong // nil unless another node leads and responds
-
 	// wait is that of this node, if it led. It is posted, so that the reply to a ping reads no log.
 	wait latest.Value[clockWait]
 
@@ -42,24 +41,22 @@ type logTimeWatcher struct {
 	warnedOf     string    // the kind of the present warning
 }
 
-func newLogTimeWatcher(n *Node) *logTimeWatcher {
-	return &logTimeWatcher{host: n, clock: n.clock, log: n.log, leadersPong: func() *peerpb.Pong {
-		leader := n.followedLeader().Leader
-		if leader == "" || !n.peers.isResponding(leader) {
-			return nil
-		}
-		last, _ := n.peers.lastPong(leader)
-		return last.pong
-	}}
+// newLogTimeWatcher returns a watcher of clock, which does nothing until run is called.
+func newLogTimeWatcher(host logTimeWatcherHost, clock *logClock, log *slog.Logger) *logTimeWatcher {
+	return &logTimeWatcher{host: host, clock: clock, log: log}
 }
 
+// WaitLeft returns how much longer this node would wait before a jump of log time, if it led.
+func (w *logTimeWatcher) WaitLeft() time.Duration { return w.wait.Get().left }
+
+// run posts the wait and the warnings until ctx ends.
 func (w *logTimeWatcher) run(ctx context.Context) {
-	for every := fastTickEvery; !sleep.UntilBoundary(ctx, every); {
+	for every := sleep.FastTick; !sleep.UntilBoundary(ctx, every); {
 		if anchored, _ := w.clock.isAnchored(); anchored {
 			w.wait.Set(clockWait{})
 			every = time.Second
 		} else {
-			w.wait.Set(w.clock.waitBeforeFirstTimestamp(w.host.lastEntryTime()))
+			w.wait.Set(w.clock.waitBeforeFirstTimestamp(w.host.LastEntryTime()))
 		}
 		w.logWait(w.describeLeadersWait())
 		w.warnIfLogTimeIsOff()
@@ -68,7 +65,7 @@ func (w *logTimeWatcher) run(ctx context.Context) {
 
 // describeOwnWait describes the wait of this node if it leads, or returns "".
 func (w *logTimeWatcher) describeOwnWait() string {
-	if !w.host.isLeader() || w.host.checkIsEstablishedLeader() == nil {
+	if !w.host.IsLeader() || w.host.CheckIsEstablishedLeader() == nil {
 		return ""
 	}
 	return w.wait.Get().describe()
@@ -76,7 +73,7 @@ func (w *logTimeWatcher) describeOwnWait() string {
 
 // describeLeadersWait describes the wait of the leader, whichever node that is, or returns "".
 func (w *logTimeWatcher) describeLeadersWait() string {
-	if pong := w.leadersPong(); pong != nil {
+	if pong := w.host.LeadersPong(); pong != nil {
 		return pong.ClockWait
 	}
 	return w.describeOwnWait()
@@ -95,7 +92,7 @@ func (w *logTimeWatcher) logWait(wait string) {
 // warnIfLogTimeIsOff warns only on the leader, so that the status has the warning once.
 func (w *logTimeWatcher) warnIfLogTimeIsOff() {
 	logTime, median, known := w.clock.compareWithWallClocks()
-	if !known || !w.host.isLeader() || logTime.Sub(median).Abs() <= largestLogTimeOffset {
+	if !known || !w.host.IsLeader() || logTime.Sub(median).Abs() <= largestLogTimeOffset {
 		w.host.SetWarnings("clock")
 		w.warnedOf = ""
 		return

@@ -40,7 +40,7 @@ func TestLogTimeIsComparedOnlyWithAnAnchorAndAMajorityOfClocks(t *testing.T) {
 		voters   int
 		want     bool
 	}{{true, 1, true}, {false, 1, false}, {true, 3, false}} {
-		clock := newLogClock(time.Now, time.Now)
+		clock := newLogClock(time.Now, time.Now, nil)
 		clock.setVoterCount(c.voters)
 		if c.anchored {
 			clock.observeLeaderTime(lastEntryOfTests)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
@@ -41,3 +42,21 @@ func (n *Node) lastEntryTime() fsm.Time {
 	}
 	return max(logged, n.fsm.lastAppliedTime().Time)
 }
+
+// nodeAsClockHost implements logTimeWatcherHost.
+type nodeAsClockHost struct{ *Node }
+
+func (n nodeAsClockHost) IsLeader() bool                  { return n.isLeader() }
+func (n nodeAsClockHost) CheckIsEstablishedLeader() error { return n.checkIsEstablishedLeader() }
+func (n nodeAsClockHost) LastEntryTime() fsm.Time         { return n.lastEntryTime() }
+
+func (n nodeAsClockHost) LeadersPong() *peerpb.Pong {
+	leader := n.followedLeader().Leader
+	if leader == "" || !n.peers.isResponding(leader) {
+		return nil
+	}
+	last, _ := n.peers.lastPong(leader)
+	return last.pong
+}
+
+const longestUnloggedJump = time.Minute

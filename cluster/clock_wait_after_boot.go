@@ -17,17 +17,16 @@ import (
 // minority. Serving with the old log time meanwhile would let the new keys expire at the jump.
 
 const (
-	ntpPatience         = 5 * time.Minute // from the boot
-	longestJumpAtOnce   = time.Hour
-	longestUnloggedJump = time.Minute
+	ntpPatience       = 5 * time.Minute // from the boot
+	longestJumpAtOnce = time.Hour
 )
 
 // justBootedFor returns for how much longer this machine counts as just booted, or 0.
-func (c Config) justBootedFor() time.Duration {
-	if c.Uptime == nil {
+func (c *logClock) justBootedFor() time.Duration {
+	if c.uptime == nil {
 		return 0
 	}
-	return max(0, ntpPatience-c.Uptime())
+	return max(0, ntpPatience-c.uptime())
 }
 
 // clockWait is a jump of log time that has to wait. The zero value means no wait.

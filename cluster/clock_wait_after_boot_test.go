@@ -65,7 +65,7 @@ func TestTheClockOfAStoppedPeerIsNeverTrusted(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	wrong := lastEntryOfTests.Add(30 * oneDay)
-	c := newLogClock(func() time.Time { return now }, wrong.Std)
+	c := newLogClock(func() time.Time { return now }, wrong.Std, nil)
 	c.setVoterCount(3)
 	c.recordPeerWallClock("stopped", wallClock{wrong, time.Second}, 0)
 	for range maxWallReadingAge / time.Second {
@@ -80,11 +80,11 @@ func TestTheClockOfAStoppedPeerIsNeverTrusted(t *testing.T) {
 func TestAMachineHasJustBootedForFiveMinutes(t *testing.T) {
 	t.Parallel()
 	for uptime, want := range map[time.Duration]time.Duration{0: 5 * time.Minute, 4 * time.Minute: time.Minute, time.Hour: 0} {
-		if got := (Config{Uptime: func() time.Duration { return uptime }}).justBootedFor(); got != want {
+		if got := newLogClock(time.Now, time.Now, func() time.Duration { return uptime }).justBootedFor(); got != want {
 			t.Errorf("after %v, the machine counts as just booted for %v more, want %v", uptime, got, want)
 		}
 	}
-	if got := (Config{}).justBootedFor(); got != 0 {
+	if got := newLogClock(time.Now, time.Now, nil).justBootedFor(); got != 0 {
 		t.Errorf("without an uptime, the machine counts as just booted for %v, want 0", got)
 	}
 }

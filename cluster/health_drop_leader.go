@@ -52,7 +52,7 @@ func (n *Node) dropLeaderIfUnhealthy(ctx context.Context, j *health.LeaderJudge,
 		Now: time.Now(), Passed: passed, FollowedLeader: now, Leads: n.isLeader(), LastDecidedIndex: proof,
 		Busy: max(n.syncs.elapsed(), n.applies.elapsed()), ElectionTimeout: n.cfg.electionTimeout(),
 		LeaderIndex: last.pong.GetAppliedIndex(), SharesBacklog: n.sharesLeadersApplyBacklog(last.pong),
-		WaitsForClocks: n.logTimeWatcher.wait.Get().left > 0,
+		WaitsForClocks: n.logTimeWatcher.WaitLeft() > 0,
 	})
 	n.facts.findings.Set(j.Findings)
 	switch {

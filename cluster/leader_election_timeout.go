@@ -57,7 +57,7 @@ func (n *Node) adaptElectionTimeout(ctx context.Context) {
 		}
 		every := time.Second
 		if leader == "" {
-			every = fastTickEvery
+			every = sleep.FastTick
 		}
 		if !n.sleepOrUntilLeaderChange(ctx, sleep.TimeToBoundary(every), changed) {
 			return

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/lab/testio"
+	"github.com/onced/onced/internal/sleep"
 )
 
 func TestNodesWithSlowDisksStillElectALeader(t *testing.T) {
@@ -25,7 +26,7 @@ func checkElectionOnSlowDisks(t *testing.T, size int) {
 		fc.crash(fc.leader)
 
 		// A rival that is still storing its vote when the winner's first heartbeat comes may begin another term.
-		for began := time.Now(); !fc.allFollowOneLeader(); time.Sleep(fastTickEvery) {
+		for began := time.Now(); !fc.allFollowOneLeader(); time.Sleep(sleep.FastTick) {
 			if time.Since(began) > 2*time.Minute { // raft's timers are random
 				t.Fatal("the nodes have not agreed on a leader")
 			}

@@ -10,12 +10,9 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-const (
-	fastTickEvery = 100 * time.Millisecond // each one wakes an idle process
-	// minProcessPause is how long nothing in this process must have run before it counts
-	// as paused. Shorter gaps happen on a busy host.
-	minProcessPause = 200 * time.Millisecond
-)
+// minProcessPause is how long nothing in this process must have run before it counts
+// as paused. Shorter gaps happen on a busy host.
+const minProcessPause = 200 * time.Millisecond
 
 // processPauseDetector detects that this process was paused: stopped, frozen with its host, or
 // without a processor. Requests that other nodes sent in the meantime have waited
@@ -55,7 +52,14 @@ func (p *processPauseDetector) runIDSinceLastPause() uint64 {
 
 // run calls runIDSinceLastPause so often that only a pause leaves a gap.
 func (p *processPauseDetector) run(ctx context.Context) {
-	for !sleep.UntilBoundary(ctx, fastTickEvery) {
+	for !sleep.UntilBoundary(ctx, sleep.FastTick) {
 		p.runIDSinceLastPause()
 	}
+}
+
+// FeignPause makes it seem that the process has not run for d. It is for tests.
+func (p *processPauseDetector) FeignPause(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.last = p.last.Add(-d)
 }

@@ -57,7 +57,7 @@ func TestAProposalWhoseCallerHasHungUpGetsIntoNoBatch(t *testing.T) {
 // Only this node's wall clock would set log time, however wrong it is.
 func TestALeaderMakesNoEntryWithoutATimestamp(t *testing.T) {
 	withNearFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-		n := &Node{fsm: newRaftFSM(nil), clock: newLogClock(time.Now, time.Now), store: fc.nodes[fc.leader].store}
+		n := &Node{fsm: newRaftFSM(nil), clock: newLogClock(time.Now, time.Now, nil), store: fc.nodes[fc.leader].store}
 		n.clock.setVoterCount(3)
 		n.raft.Store(fc.nodes[fc.leader].raft.Load())
 		if o := n.stampAndAppendEntry(t.Context(), &fsm.Entry{}).wait(); o.fate != rejected || !errors.Is(o.err, errNoClock) {

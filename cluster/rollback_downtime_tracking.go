@@ -48,7 +48,7 @@ func (c *rollbackChecker) trackUptimeWithQuorum(ctx context.Context) {
 	for ended := false; !ended; {
 		every := time.Second
 		if c.uptime.Get().IsPaused() && time.Since(seen) < downtimeAfter {
-			every = fastTickEvery // the first base waits for the end of the pause
+			every = sleep.FastTick // the first base waits for the end of the pause
 		}
 		ended = sleep.UntilBoundary(ctx, every)
 		if time.Since(seen) >= downtimeAfter { // also if the whole machine was suspended

@@ -208,7 +208,7 @@ func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testi
 				}
 				s.checkOrdersAreReplayed()
 				for _, x := range s.nodes {
-					if left := x.node.logTimeWatcher.wait.Get().left; left != 0 {
+					if left := x.node.logTimeWatcher.WaitLeft(); left != 0 {
 						t.Errorf("%s would still wait %v, so it would drop no unhealthy leader", x.id, left)
 					}
 				}

@@ -17,6 +17,9 @@ func For(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
+// FastTick is the shortest interval of periodic work. Each tick wakes an idle process.
+const FastTick = 100 * time.Millisecond
+
 // UntilBoundary waits for the next multiple of every, and reports whether ctx ended first.
 // All periodic work of a node shares these moments: waking an idle process costs more than
 // the work does.
