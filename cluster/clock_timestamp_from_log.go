@@ -5,25 +5,26 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/clock"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
 )
 
-// logClock reads no disk. Until it has an anchor, the node tells it at which time the log ends.
+// clock.Log reads no disk. Until it has an anchor, the node tells it at which time the log ends.
 
-// nextTimestamp is logClock.nextTimestamp for this node's log. It logs a jump of log time.
+// nextTimestamp is clock.Log.nextTimestamp for this node's log. It logs a jump of log time.
 func (n *Node) nextTimestamp() (stamp fsm.Time, at time.Time, ok bool) {
-	if anchored, _ := n.clock.isAnchored(); anchored {
-		return n.clock.nextTimestamp(n.fsm.lastAppliedTime().Time)
+	if anchored, _ := n.clock.IsAnchored(); anchored {
+		return n.clock.NextTimestamp(n.fsm.lastAppliedTime().Time)
 	}
 
 	last := n.lastEntryTime()
-	stamp, at, ok = n.clock.nextTimestamp(last)
+	stamp, at, ok = n.clock.NextTimestamp(last)
 	if jump := stamp.Sub(last); ok && last != 0 && jump > longestUnloggedJump {
 		n.log.Warn("log time jumps to the median of the clocks, and every key ages by as much",
-			"by", formatClockDifference(jump), "from", idem.Timestamp(last.Std()), "to", idem.Timestamp(stamp.Std()))
+			"by", clock.FormatDifference(jump), "from", idem.Timestamp(last.Std()), "to", idem.Timestamp(stamp.Std()))
 	}
 	return stamp, at, ok
 }
@@ -43,7 +44,7 @@ func (n *Node) lastEntryTime() fsm.Time {
 	return max(logged, n.fsm.lastAppliedTime().Time)
 }
 
-// nodeAsClockHost implements logTimeWatcherHost.
+// nodeAsClockHost implements clock.Host.
 type nodeAsClockHost struct{ *Node }
 
 func (n nodeAsClockHost) IsLeader() bool                  { return n.isLeader() }

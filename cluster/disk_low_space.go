@@ -121,7 +121,7 @@ func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 	forgetMustWait := slices.ContainsFunc(cmds, isForgetStep) && !n.store.States.HasSpaceToForget(n.diskSpace())
 
 	n.fsm.withReadLock(func(m *fsm.Machine) {
-		d.Index, d.Time, d.Lease = m.Index(), n.clock.estimateNow(m.Now()), m.Moment().Lease
+		d.Index, d.Time, d.Lease = m.Index(), n.clock.EstimateNow(m.Now()), m.Moment().Lease
 		for i, c := range cmds {
 			if whyFull != "" && !storage.PassesFullDisk(c) || m.NeedsRoom(c, d.Time) {
 				d.Results[i] = refusal

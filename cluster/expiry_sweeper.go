@@ -131,9 +131,9 @@ func (n *Node) pauseSweepsUnlessWritesPileUp(ctx context.Context, p *sweepThrott
 // events learn only from an entry that a claim has become uncertain, and only an entry
 // removes expired responses.
 func (n *Node) proposeTickAfterExpiry(ctx context.Context) {
-	now, ended := n.leases.read(), false
+	now, ended := n.leases.Read(), false
 	n.fsm.withReadLock(func(m *fsm.Machine) {
-		ended = m.AnyLapsed(m.Moment().Lease, now) || m.ResponsesDue(n.clock.estimateNow(m.Now()))
+		ended = m.AnyLapsed(m.Moment().Lease, now) || m.ResponsesDue(n.clock.EstimateNow(m.Now()))
 	})
 	if ended {
 		n.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_TICK}})
@@ -154,7 +154,7 @@ func (n *Node) checkStateHashIfDue(ctx context.Context, last time.Time) time.Tim
 func (n *Node) hasRecordsToSweep() (due bool) {
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		t, ok := m.NextDue()
-		due = ok && t <= n.clock.estimateNow(m.Now())
+		due = ok && t <= n.clock.EstimateNow(m.Now())
 	})
 	return due
 }

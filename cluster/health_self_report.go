@@ -53,7 +53,7 @@ func (n *Node) addHashAndHealthToPong(p *peerpb.Pong) {
 		n.fsm.withReadLock(func(m *fsm.Machine) {
 			n.lastStateHash.Store(&stateHashAtIndex{m.Index(), m.StateHash()})
 			if n.checkIsEstablishedLeader() == nil {
-				p.LogTimeUs = int64(n.clock.estimateNow(m.Now()))
+				p.LogTimeUs = int64(n.clock.EstimateNow(m.Now()))
 			}
 		})
 	}

@@ -13,7 +13,7 @@ import (
 //
 // Only a term without a leader counts as a failed election. A node that is cut off loses its
 // pre-votes, begins no term, and so keeps the usual timeout. The heartbeat timeout and the
-// leader's lease never change, and lease time depends on none of them (leaseClock).
+// leader's lease never change, and lease time depends on none of them (clock.Lease).
 
 const (
 	maxElectionDoublings = 3 // enough for the slowest syncs under which a leader keeps its lease

@@ -175,7 +175,7 @@ func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
 // MoveLeader makes the leader hand over to the node to, or to the best one if to is
 // empty. It succeeds once this node knows that such a node leads.
 func (n *Node) MoveLeader(ctx context.Context, basis fsm.Basis, to string) error {
-	if wait := n.logTimeWatcher.describeLeadersWait(); wait != "" { // a transfer needs an entry
+	if wait := n.logTimeWatcher.DescribeLeadersWait(); wait != "" { // a transfer needs an entry
 		return leaderMoveError(idem.AppliedNo, wait)
 	}
 	if n.isLeader() {

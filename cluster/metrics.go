@@ -133,14 +133,14 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	var census *fsm.Census
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		gauge("onced_applied_index", float64(m.Index()))
-		now, level = n.clock.estimateNow(m.Now()), m.Level()
+		now, level = n.clock.EstimateNow(m.Now()), m.Level()
 		lag := 0.0
 		if due, ok := m.NextDue(); ok && due < now {
 			lag = now.Sub(due).Seconds()
 		}
 		gauge("onced_namespaces_held", float64(len(m.HeldNamespaces())))
 		gauge("onced_sweep_lag_seconds", lag)
-		census = fsm.NewCensus(fsm.Moment{Time: now, Lease: n.leases.read()})
+		census = fsm.NewCensus(fsm.Moment{Time: now, Lease: n.leases.Read()})
 	})
 	for more := true; more; {
 		n.ReadAhead(census.ColdReads)
@@ -207,7 +207,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	flag("onced_ready", ready)
 	gauge("onced_write_wait_seconds", n.writeProgress.pendingDuration().Seconds())
-	if logTime, median, known := n.clock.compareWithWallClocks(); known {
+	if logTime, median, known := n.clock.CompareWithWallClocks(); known {
 		gauge("onced_log_time_offset_seconds", logTime.Sub(median).Seconds())
 	}
 
@@ -248,7 +248,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 			}
 		}
 		for _, s := range n.peers.otherServers() {
-			if off, ok := n.clock.peerClockOffset(string(s.ID)); ok {
+			if off, ok := n.clock.PeerClockOffset(string(s.ID)); ok {
 				gauge("onced_peer_clock_offset_seconds", off.Seconds(), string(s.ID))
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/clock"
 	"github.com/onced/onced/fsm"
 )
 
@@ -57,8 +58,8 @@ func TestAProposalWhoseCallerHasHungUpGetsIntoNoBatch(t *testing.T) {
 // Only this node's wall clock would set log time, however wrong it is.
 func TestALeaderMakesNoEntryWithoutATimestamp(t *testing.T) {
 	withNearFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-		n := &Node{fsm: newRaftFSM(nil), clock: newLogClock(time.Now, time.Now, nil), store: fc.nodes[fc.leader].store}
-		n.clock.setVoterCount(3)
+		n := &Node{fsm: newRaftFSM(nil), clock: clock.NewLog(time.Now, time.Now, nil), store: fc.nodes[fc.leader].store}
+		n.clock.SetVoterCount(3)
 		n.raft.Store(fc.nodes[fc.leader].raft.Load())
 		if o := n.stampAndAppendEntry(t.Context(), &fsm.Entry{}).wait(); o.fate != rejected || !errors.Is(o.err, errNoClock) {
 			t.Errorf("before the clocks of a majority are known: %+v, want it rejected", o)

@@ -164,7 +164,7 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 	p.hasStrongReads = req.Fence
 	p.forwarder, p.forwardedBases = from, req.Bases
 	if slices.ContainsFunc(cmds, fsm.Tokenless) {
-		p.mayBeStale = func() bool { return n.pauseDetector.runIDSinceLastPause() != req.Run }
+		p.mayBeStale = func() bool { return n.pauseDetector.RunIDSinceLastPause() != req.Run }
 	}
 	o := n.entryBatcher.submit(ctx, p)
 	switch o.fate {
@@ -184,7 +184,7 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 		reason = peerpb.Refusal_STOOD_STILL
 	}
 	resp := transport.NewRefusalResponse(reason, o.err.Error())
-	resp.GetRefusal().Run = n.pauseDetector.runIDSinceLastPause()
+	resp.GetRefusal().Run = n.pauseDetector.RunIDSinceLastPause()
 	return resp
 }
 

@@ -95,7 +95,7 @@ func (n *Node) replayResponseOrPropose(ctx context.Context, basis fsm.Basis, c *
 func (n *Node) remainingLeaseOfOtherHolder(c *fsm.Command, key string) (lease time.Duration) {
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		r, ok := m.Record(c.Namespace, key)
-		now := n.leases.read()
+		now := n.leases.Read()
 		switch {
 		case !ok || r.AttemptID == c.AttemptId || r.RequestDigest != c.RequestDigest || r.Operation != c.Operation:
 		case m.InFlight(r, now):

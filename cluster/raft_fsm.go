@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/onced/onced/cluster/internal/clock"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -53,7 +54,7 @@ type raftFSM struct {
 
 	load    writeLoadMeter
 	events  *events.Log
-	leases  *leaseClock
+	leases  *clock.Lease
 	waiters *inFlightKeyWaiters
 	applied *appliedIndexWaiter
 }
@@ -70,7 +71,7 @@ func newRaftFSM(halt func(*HaltError)) *raftFSM {
 		halt:    halt,
 		machine: m, states: s,
 		events:     events.New(),
-		leases:     newLeaseClock(time.Now),
+		leases:     clock.NewLease(time.Now),
 		waiters:    newInFlightKeyWaiters(),
 		applied:    newAppliedIndexWaiter(),
 		knownLevel: fsm.Level,
@@ -101,7 +102,7 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 	}
 
 	began := time.Now()
-	e.LeaseTimeUs = leaseTimeOfEntry(e, l.Term)
+	e.LeaseTimeUs = clock.LeaseTimeOfEntry(e, l.Term)
 	rf.prefetchRecordsForEntry(l.Index, e)
 
 	rf.mu.Lock()
@@ -135,7 +136,7 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 		return errHalted
 	}
 
-	rf.leases.anchorAtAppliedEntry(l.Term, now.Lease)
+	rf.leases.AnchorAtAppliedEntry(l.Term, now.Lease)
 	rf.onLive(now.Time)
 	membersChanged := false
 	for i, c := range e.Commands {
@@ -247,7 +248,7 @@ func (rf *raftFSM) replaceStateMachine(m *fsm.Machine) {
 	rf.encryptionKey.Store(m.CurrentEncryptionKey())
 	rf.mu.Unlock()
 	rf.setFeatureLevel(m.Level())
-	rf.leases.anchorAtSnapshot(m.Moment().Lease)
+	rf.leases.AnchorAtSnapshot(m.Moment().Lease)
 	rf.events.Begin(m.Index())
 	rf.applied.advanceAndWakeWaiters(m.Index())
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/clock"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
@@ -34,11 +35,11 @@ func (s *leaseSimulation) restartNode(i int) {
 	n, began := s.nodes[i], s.walls.now
 	n.raftFSM = newRaftFSM(func(e *HaltError) { s.t.Fatalf("the state machine halted: %v", e) })
 	n.applied, n.pausedUntil = 0, time.Time{}
-	n.leases = newLeaseClock(func() time.Time {
+	n.leases = clock.NewLease(func() time.Time {
 		return began.Add(time.Duration(float64(s.walls.now.Sub(began)) * n.rate))
 	})
 	s.walls.resetLogClock(i)
-	n.onLive = func(stamp fsm.Time) { s.walls.clocks[i].anchorAtAppliedEntry(stamp, s.walls.now) }
+	n.onLive = func(stamp fsm.Time) { s.walls.clocks[i].AnchorAtAppliedEntry(stamp, s.walls.now) }
 }
 
 // applyLogOnUnpausedNodes makes the nodes that are not paused apply the log.
@@ -54,12 +55,12 @@ func (s *leaseSimulation) applyLogOnUnpausedNodes() {
 // later.
 func (s *leaseSimulation) propose(i int, e *fsm.Entry) []fsm.Result {
 	n := s.nodes[i]
-	stamp, _, ok := s.walls.clocks[i].nextTimestamp(n.lastAppliedTime().Time)
+	stamp, _, ok := s.walls.clocks[i].NextTimestamp(n.lastAppliedTime().Time)
 	if !ok {
 		s.t.Fatal("no stamp although all wall clocks are known")
 	}
 	e.TimeUs = int64(stamp)
-	n.leases.stampEntry(e)
+	n.leases.StampEntry(e)
 	data, err := fsm.EncodeEntry(e)
 	if err != nil {
 		s.t.Fatal(err)
@@ -78,7 +79,7 @@ func (s *leaseSimulation) advanceTime(d time.Duration) { s.walls.now = s.walls.n
 // elect makes node i the leader. It has the whole log, but may not have applied it.
 func (s *leaseSimulation) elect(i int) {
 	s.term++
-	s.nodes[i].leases.setOwnLeaderTerm(s.term)
+	s.nodes[i].leases.SetOwnLeaderTerm(s.term)
 	s.propose(i, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_TICK}}})
 }
 
@@ -219,14 +220,14 @@ func TestLeaseTimeContinuesFromAnInstalledSnapshot(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(0, 0)
 	a := newRaftFSM(func(e *HaltError) { t.Errorf("the state machine halted: %v", e) })
-	a.leases = newLeaseClock(func() time.Time { return now })
+	a.leases = clock.NewLease(func() time.Time { return now })
 	installed := newRaftFSM(a.halt).machine
 	installed.Apply(1, &fsm.Entry{TimeUs: 1, LeaseTimeUs: fsm.Micros(time.Minute)})
 
 	now = now.Add(time.Hour)
 	a.replaceStateMachine(installed)
 	now = now.Add(time.Second)
-	if got := a.leases.read().Sub(0); got != 61*time.Second {
+	if got := a.leases.Read().Sub(0); got != 61*time.Second {
 		t.Errorf("lease time one second after a snapshot with 1m0s = %v, want 1m1s", got)
 	}
 }

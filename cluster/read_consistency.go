@@ -45,11 +45,11 @@ func (n *Node) Read(
 		if o.Strong {
 			at = max(at, m.Now())
 		} else {
-			at = n.clock.estimateNow(m.Now())
+			at = n.clock.EstimateNow(m.Now())
 		}
 		lease := m.Moment().Lease
 		if !o.Strong {
-			lease = n.leases.read()
+			lease = n.leases.Read()
 		}
 		f(m, fsm.Moment{Time: at, Lease: lease})
 	})

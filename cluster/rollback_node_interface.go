@@ -35,7 +35,7 @@ func (n rollbackCheckerNodeAdapter) isCaughtUpWithLeader() bool {
 }
 func (n rollbackCheckerNodeAdapter) appliedIndex() uint64 { return n.fsm.lastAppliedIndex() }
 func (n rollbackCheckerNodeAdapter) logTime() (fsm.Time, bool) {
-	return n.clock.estimateIfAnchored(n.fsm.lastAppliedTime().Time)
+	return n.clock.EstimateIfAnchored(n.fsm.lastAppliedTime().Time)
 }
 func (n rollbackCheckerNodeAdapter) network() *transport.Network { return n.net }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/clock"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
@@ -23,7 +24,7 @@ type simMachine struct {
 
 // afterSlowBoot lets the node start when most of the wait for NTP is over, which costs less to simulate.
 func (m simMachine) afterSlowBoot() simMachine {
-	m.bootTook = ntpPatience - 30*time.Second
+	m.bootTook = clock.NTPPatience - 30*time.Second
 	return m
 }
 
@@ -286,7 +287,7 @@ func TestAfterAnOutageOnlyMachinesThatHaveJustBootedWait(t *testing.T) {
 		machines     []simMachine
 		loggedJump   string
 	}{
-		"ten days, booted":     {10 * oneDay, ntpPatience, []simMachine{rightAndBooted, rightAndBooted, rightAndBooted}, `by="10 days"`},
+		"ten days, booted":     {10 * oneDay, clock.NTPPatience, []simMachine{rightAndBooted, rightAndBooted, rightAndBooted}, `by="10 days"`},
 		"ten days, one booted": {10 * oneDay, 0, []simMachine{rightAndBooted, rightAndUp, rightAndUp}, `by="10 days"`},
 		"59 minutes, booted":   {59 * time.Minute, 0, []simMachine{rightAndBooted, rightAndBooted, rightAndBooted}, "by=59m"},
 		"half a minute":        {time.Minute / 2, 0, []simMachine{rightAndUp, rightAndUp, rightAndUp}, ""},

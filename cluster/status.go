@@ -58,7 +58,7 @@ func (n *Node) Ready() []idem.Check {
 		noLeader = n.fullDiskErrorOr(errors.New(noLeader)).Error()
 	}
 
-	clockAnchored, _ := n.clock.isAnchored()
+	clockAnchored, _ := n.clock.IsAnchored()
 	leads := !n.isLeader() || n.checkIsEstablishedLeader() == nil
 	stall := n.writeProgress.describeStall()
 	stuck := n.describeOwnStall() // then the state cannot be read
@@ -71,7 +71,7 @@ func (n *Node) Ready() []idem.Check {
 		check("announced", stuck != "" || n.isOwnInfoInLog(), "this node's address is not in the log yet"),
 		check(readyCheckWrites, stall == "", stall),
 	}
-	if wait := n.logTimeWatcher.describeLeadersWait(); wait != "" {
+	if wait := n.logTimeWatcher.DescribeLeadersWait(); wait != "" {
 		checks = withClockWaitAsCause(checks, wait)
 	}
 	if stuck != "" {
@@ -176,7 +176,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		delete(known, string(s.ID))
 	}
 
-	st.ClockWait = n.logTimeWatcher.describeLeadersWait()
+	st.ClockWait = n.logTimeWatcher.DescribeLeadersWait()
 	st.WritesStalled, st.NewKeysRefused = cmp.Or(st.ClockWait, n.writeProgress.describeStall()), view.WhyClaimsAreRefused()
 	n.addEncryptionToStatus(&st, pongs)
 	for _, x := range known {
@@ -250,7 +250,7 @@ func (n *Node) memberStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeStat
 	x.Archive = archiveStatusFromProto(p.Archive)
 	x.AvoidsLeading = p.AvoidsLeading
 	x.NearlyFull = p.Room == peerpb.Room_ROOM_SHORT
-	if off, ok := n.clock.peerClockOffset(id); ok && id != n.cfg.NodeID {
+	if off, ok := n.clock.PeerClockOffset(id); ok && id != n.cfg.NodeID {
 		x.ClockOffsetMs = off.Milliseconds()
 	}
 	return x

@@ -1,4 +1,4 @@
-package cluster
+package clock
 
 import (
 	"strings"
@@ -40,12 +40,12 @@ func TestLogTimeIsComparedOnlyWithAnAnchorAndAMajorityOfClocks(t *testing.T) {
 		voters   int
 		want     bool
 	}{{true, 1, true}, {false, 1, false}, {true, 3, false}} {
-		clock := newLogClock(time.Now, time.Now, nil)
-		clock.setVoterCount(c.voters)
+		clock := NewLog(time.Now, time.Now, nil)
+		clock.SetVoterCount(c.voters)
 		if c.anchored {
-			clock.observeLeaderTime(lastEntryOfTests)
+			clock.ObserveLeaderTime(lastEntryOfTests)
 		}
-		if _, _, known := clock.compareWithWallClocks(); known != c.want {
+		if _, _, known := clock.CompareWithWallClocks(); known != c.want {
 			t.Errorf("anchored = %t, one clock of %d: the difference is known = %t, want %t", c.anchored, c.voters, known, c.want)
 		}
 	}

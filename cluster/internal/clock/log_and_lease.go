@@ -1,4 +1,4 @@
-package cluster
+package clock
 
 import (
 	"cmp"
@@ -17,10 +17,10 @@ const (
 	maxWallReadingAge = 30 * time.Second       // older readings of a peer's wall clock are ignored
 )
 
-// logClock estimates log time, the cluster's own clock, which decides when a ttl ends. The state machine
+// Log estimates log time, the cluster's own clock, which decides when a ttl ends. The state machine
 // knows only the timestamp of its last entry. This clock supplies the time since then: the leader stamps
-// each entry with nextTimestamp, and all nodes use estimateNow for replays, reads and deadlines. Leases
-// have a clock of their own, leaseClock.
+// each entry with nextTimestamp, and all nodes use EstimateNow for replays, reads and deadlines. Leases
+// have a clock of their own, Lease.
 //
 // The estimate is an anchor plus the monotonic time since it was set. Three callers set the anchor:
 // stampAndAppendEntry for the leader's own entries, raft's goroutine for the entries of a follower that has caught
@@ -37,7 +37,7 @@ const (
 // It has no goroutine. mu guards the fields below it, and no other lock is taken under it, so callers may
 // hold the state machine's lock. setAnchor, extrapolateFromAnchor, lowestPossibleTime, medianWallClock and
 // sortedWallClocks expect the caller to hold mu.
-type logClock struct {
+type Log struct {
 	now    func() time.Time // monotonic
 	wall   func() time.Time
 	uptime func() time.Duration // of the machine; nil: it has been up for long
@@ -51,43 +51,43 @@ type logClock struct {
 	firstAnchor chan struct{}
 }
 
-// wallClock is the wall clock of one node.
-type wallClock struct {
-	shows         fsm.Time
-	justBootedFor time.Duration // for how much longer NTP may correct it after a boot
+// Wall is the wall clock of one node.
+type Wall struct {
+	Shows         fsm.Time
+	JustBootedFor time.Duration // for how much longer NTP may correct it after a boot
 }
 
 // wallClockReading is a peer's wall clock, and when it was read.
 type wallClockReading struct {
-	wallClock
+	Wall
 	at time.Time
 }
 
-// newLogClock returns a clock without an anchor. now is monotonic, and uptime may be nil.
-func newLogClock(now, wall func() time.Time, uptime func() time.Duration) *logClock {
-	return &logClock{
+// NewLog returns a clock without an anchor. now is monotonic, and uptime may be nil.
+func NewLog(now, wall func() time.Time, uptime func() time.Duration) *Log {
+	return &Log{
 		now: now, wall: wall, uptime: uptime,
 		walls: map[string]wallClockReading{}, voters: 1, firstAnchor: make(chan struct{}),
 	}
 }
 
-// setVoterCount says of how many nodes a majority is needed for a median.
-func (c *logClock) setVoterCount(n int) {
+// SetVoterCount says of how many nodes a majority is needed for a median.
+func (c *Log) SetVoterCount(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.voters = n
 }
 
-// recordPeerWallClock records a peer's wall clock, which was read half a round trip ago.
-func (c *logClock) recordPeerWallClock(id string, wall wallClock, rtt time.Duration) {
+// RecordPeerWallClock records a peer's wall clock, which was read half a round trip ago.
+func (c *Log) RecordPeerWallClock(id string, wall Wall, rtt time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wall.shows = wall.shows.Add(rtt / 2)
+	wall.Shows = wall.Shows.Add(rtt / 2)
 	c.walls[id] = wallClockReading{wall, c.now()}
 }
 
-// peerClockOffset returns how far a peer's wall clock is ahead of this node's.
-func (c *logClock) peerClockOffset(id string) (time.Duration, bool) {
+// PeerClockOffset returns how far a peer's wall clock is ahead of this node's.
+func (c *Log) PeerClockOffset(id string) (time.Duration, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w, ok := c.walls[id]
@@ -95,13 +95,13 @@ func (c *logClock) peerClockOffset(id string) (time.Duration, bool) {
 		return 0, false
 	}
 	now := c.now()
-	return w.shows.Add(now.Sub(w.at)).Sub(fsm.TimeOf(c.wall())), true
+	return w.Shows.Add(now.Sub(w.at)).Sub(fsm.TimeOf(c.wall())), true
 }
 
-// anchorAtAppliedEntry anchors the clock at a timestamp that was applied live. at is when this node made
+// AnchorAtAppliedEntry anchors the clock at a timestamp that was applied live. at is when this node made
 // the timestamp, or else when it applied it. After a pause of this process, an old entry says little about
 // the present. So the estimate falls back no faster than a leader may slow log time down.
-func (c *logClock) anchorAtAppliedEntry(stamp fsm.Time, at time.Time) {
+func (c *Log) AnchorAtAppliedEntry(stamp fsm.Time, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.anchored {
@@ -114,7 +114,7 @@ func (c *logClock) anchorAtAppliedEntry(stamp fsm.Time, at time.Time) {
 }
 
 // lowestPossibleTime returns the lowest value that log time can have now.
-func (c *logClock) lowestPossibleTime(now time.Time) fsm.Time {
+func (c *Log) lowestPossibleTime(now time.Time) fsm.Time {
 	t := c.extrapolateFromAnchor(now)
 	behind := now.Sub(c.at) / steerDivisor
 	if median, known := c.medianWallClock(now); known {
@@ -123,9 +123,9 @@ func (c *logClock) lowestPossibleTime(now time.Time) fsm.Time {
 	return t.Add(-behind)
 }
 
-// observeLeaderTime anchors the clock at the leader's log time, if that is later than
+// ObserveLeaderTime anchors the clock at the leader's log time, if that is later than
 // this node's estimate.
-func (c *logClock) observeLeaderTime(logTime fsm.Time) {
+func (c *Log) ObserveLeaderTime(logTime fsm.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
@@ -134,7 +134,7 @@ func (c *logClock) observeLeaderTime(logTime fsm.Time) {
 	}
 }
 
-func (c *logClock) setAnchor(stamp fsm.Time, at time.Time) {
+func (c *Log) setAnchor(stamp fsm.Time, at time.Time) {
 	if !c.anchored {
 		c.anchored = true
 		close(c.firstAnchor)
@@ -142,19 +142,19 @@ func (c *logClock) setAnchor(stamp fsm.Time, at time.Time) {
 	c.stamp, c.at = stamp, at
 }
 
-func (c *logClock) extrapolateFromAnchor(now time.Time) fsm.Time { return c.stamp.Add(now.Sub(c.at)) }
+func (c *Log) extrapolateFromAnchor(now time.Time) fsm.Time { return c.stamp.Add(now.Sub(c.at)) }
 
-// isAnchored reports whether the estimate has had an anchor since the start. The channel is closed when
+// IsAnchored reports whether the estimate has had an anchor since the start. The channel is closed when
 // that first becomes true.
-func (c *logClock) isAnchored() (bool, <-chan struct{}) {
+func (c *Log) IsAnchored() (bool, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.anchored, c.firstAnchor
 }
 
-// estimateNow returns this node's estimate of log time: the anchor and the monotonic
+// EstimateNow returns this node's estimate of log time: the anchor and the monotonic
 // time since. It is never earlier than last, the log time of the state machine.
-func (c *logClock) estimateNow(last fsm.Time) fsm.Time {
+func (c *Log) EstimateNow(last fsm.Time) fsm.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.anchored {
@@ -163,10 +163,10 @@ func (c *logClock) estimateNow(last fsm.Time) fsm.Time {
 	return max(last, c.extrapolateFromAnchor(c.now()))
 }
 
-// estimateIfAnchored is like estimateNow, and also reports whether there is an anchor. Without one, the
+// EstimateIfAnchored is like EstimateNow, and also reports whether there is an anchor. Without one, the
 // estimate is as old as the data on disk: a node that returns with last week's snapshot would replay
 // outcomes that have expired since.
-func (c *logClock) estimateIfAnchored(last fsm.Time) (fsm.Time, bool) {
+func (c *Log) EstimateIfAnchored(last fsm.Time) (fsm.Time, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.anchored {
@@ -175,10 +175,10 @@ func (c *logClock) estimateIfAnchored(last fsm.Time) (fsm.Time, bool) {
 	return max(last, c.extrapolateFromAnchor(c.now())), true
 }
 
-// nextTimestamp returns the timestamp of the leader's next entry, and the monotonic time at
+// NextTimestamp returns the timestamp of the leader's next entry, and the monotonic time at
 // which it was made. ok is false only without an anchor, while the wall clocks of a majority are
 // unknown, or the jump must wait. Without an anchor, last must be the time at which the log ends.
-func (c *logClock) nextTimestamp(last fsm.Time) (stamp fsm.Time, at time.Time, ok bool) {
+func (c *Log) NextTimestamp(last fsm.Time) (stamp fsm.Time, at time.Time, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
@@ -200,7 +200,7 @@ func (c *logClock) nextTimestamp(last fsm.Time) (stamp fsm.Time, at time.Time, o
 }
 
 // waitBeforeFirstTimestamp returns the wait of a leader without an anchor, whose log ends at lastEntry.
-func (c *logClock) waitBeforeFirstTimestamp(lastEntry fsm.Time) clockWait {
+func (c *Log) waitBeforeFirstTimestamp(lastEntry fsm.Time) clockWait {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if clocks, known := c.sortedWallClocks(c.now()); known {
@@ -209,8 +209,8 @@ func (c *logClock) waitBeforeFirstTimestamp(lastEntry fsm.Time) clockWait {
 	return clockWait{}
 }
 
-// compareWithWallClocks returns the estimate and the median wall clock, or false if one of them is unknown.
-func (c *logClock) compareWithWallClocks() (logTime, median fsm.Time, known bool) {
+// CompareWithWallClocks returns the estimate and the median wall clock, or false if one of them is unknown.
+func (c *Log) CompareWithWallClocks() (logTime, median fsm.Time, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
@@ -221,7 +221,7 @@ func (c *logClock) compareWithWallClocks() (logTime, median fsm.Time, known bool
 }
 
 // medianWallClock returns the lower median of sortedWallClocks.
-func (c *logClock) medianWallClock(now time.Time) (fsm.Time, bool) {
+func (c *Log) medianWallClock(now time.Time) (fsm.Time, bool) {
 	clocks, known := c.sortedWallClocks(now)
 	if !known {
 		return 0, false
@@ -232,20 +232,20 @@ func (c *logClock) medianWallClock(now time.Time) (fsm.Time, bool) {
 // sortedWallClocks returns the wall clocks of this node and of the peers that have responded lately, and
 // whether these are a majority. A peer counts as just booted until it says otherwise, because an
 // operator may have stopped it for its wrong clock.
-func (c *logClock) sortedWallClocks(now time.Time) ([]wallClock, bool) {
-	clocks := []wallClock{{justBootedFor: c.justBootedFor(), shows: fsm.TimeOf(c.wall())}}
+func (c *Log) sortedWallClocks(now time.Time) ([]Wall, bool) {
+	clocks := []Wall{{JustBootedFor: c.JustBootedFor(), Shows: fsm.TimeOf(c.wall())}}
 	for _, w := range c.walls {
 		if age := now.Sub(w.at); age <= maxWallReadingAge {
-			clocks = append(clocks, wallClock{w.shows.Add(age), w.justBootedFor})
+			clocks = append(clocks, Wall{w.Shows.Add(age), w.JustBootedFor})
 		}
 	}
-	slices.SortFunc(clocks, func(a, b wallClock) int { return cmp.Compare(a.shows, b.shows) })
+	slices.SortFunc(clocks, func(a, b Wall) int { return cmp.Compare(a.Shows, b.Shows) })
 	return clocks, len(clocks) >= c.voters/2+1
 }
 
-func lowerMedian(sorted []wallClock) fsm.Time { return sorted[(len(sorted)-1)/2].shows }
+func lowerMedian(sorted []Wall) fsm.Time { return sorted[(len(sorted)-1)/2].Shows }
 
-// leaseClock estimates lease time: the value in the last entry of another leader,
+// Lease estimates lease time: the value in the last entry of another leader,
 // and this node's monotonic time since it applied that entry. It stands still while
 // no node runs, and nothing steers it.
 //
@@ -256,7 +256,7 @@ func lowerMedian(sorted []wallClock) fsm.Time { return sorted[(len(sorted)-1)/2]
 // have applied that yet. So its first entry carries no lease time. Its later
 // entries do: they are made after the first one was applied, and their lease time
 // counts only in the same term.
-type leaseClock struct {
+type Lease struct {
 	now func() time.Time // monotonic
 
 	mu     sync.Mutex
@@ -265,18 +265,18 @@ type leaseClock struct {
 	at     time.Time     // ... at this monotonic time, or earlier
 }
 
-// newLeaseClock returns a clock at lease time 0. now is monotonic.
-func newLeaseClock(now func() time.Time) *leaseClock { return &leaseClock{now: now, at: now()} }
+// NewLease returns a clock at lease time 0. now is monotonic.
+func NewLease(now func() time.Time) *Lease { return &Lease{now: now, at: now()} }
 
-// setOwnLeaderTerm records that the entries of term are this node's own.
-func (c *leaseClock) setOwnLeaderTerm(term uint64) {
+// SetOwnLeaderTerm records that the entries of term are this node's own.
+func (c *Lease) SetOwnLeaderTerm(term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.term = term
 }
 
-// anchorAtAppliedEntry records lease time after an entry of term.
-func (c *leaseClock) anchorAtAppliedEntry(term uint64, t fsm.LeaseTime) {
+// AnchorAtAppliedEntry records lease time after an entry of term.
+func (c *Lease) AnchorAtAppliedEntry(term uint64, t fsm.LeaseTime) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term != c.term {
@@ -284,41 +284,41 @@ func (c *leaseClock) anchorAtAppliedEntry(term uint64, t fsm.LeaseTime) {
 	}
 }
 
-// anchorAtSnapshot records lease time after a snapshot was installed, which may be ahead of
+// AnchorAtSnapshot records lease time after a snapshot was installed, which may be ahead of
 // the applied entries.
-func (c *leaseClock) anchorAtSnapshot(t fsm.LeaseTime) {
+func (c *Lease) AnchorAtSnapshot(t fsm.LeaseTime) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.anchor, c.at = t, c.now()
 }
 
-// read returns the current lease time.
-func (c *leaseClock) read() fsm.LeaseTime {
+// Read returns the current lease time.
+func (c *Lease) Read() fsm.LeaseTime {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.anchor.Add(c.now().Sub(c.at))
 }
 
-// stampEntry sets the lease time of an entry that names its term.
-func (c *leaseClock) stampEntry(e *fsm.Entry) {
+// StampEntry sets the lease time of an entry that names its term.
+func (c *Lease) StampEntry(e *fsm.Entry) {
 	if e.LeaseTerm != 0 {
-		e.LeaseTimeUs = int64(c.read())
+		e.LeaseTimeUs = int64(c.Read())
 	}
 }
 
-// leaseTimeOfEntry returns the lease time of an entry that the log holds in term. It
+// LeaseTimeOfEntry returns the lease time of an entry that the log holds in term. It
 // returns 0 for an entry that was made in another term: others may have led since.
-func leaseTimeOfEntry(e *fsm.Entry, term uint64) int64 {
+func LeaseTimeOfEntry(e *fsm.Entry, term uint64) int64 {
 	if e.LeaseTerm != term {
 		return 0
 	}
 	return e.LeaseTimeUs
 }
 
-// mayGrantShortLease reports whether an entry that the log holds in term grants or extends a lease without
+// MayGrantShortLease reports whether an entry that the log holds in term grants or extends a lease without
 // a lease time of its own. That lease counts from the entry before, and may be over already. So its
 // holder must not learn of it. Once the entry is sent again, the lease is renewed in full or refused.
-func mayGrantShortLease(e *fsm.Entry, term uint64) bool {
+func MayGrantShortLease(e *fsm.Entry, term uint64) bool {
 	return e.LeaseTerm != term && slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool {
 		return c.GetOp() == fsmpb.Op_OP_RESERVE || c.GetOp() == fsmpb.Op_OP_EXTEND
 	})

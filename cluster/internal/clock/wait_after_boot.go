@@ -1,4 +1,4 @@
-package cluster
+package clock
 
 import (
 	"fmt"
@@ -17,16 +17,16 @@ import (
 // minority. Serving with the old log time meanwhile would let the new keys expire at the jump.
 
 const (
-	ntpPatience       = 5 * time.Minute // from the boot
+	NTPPatience       = 5 * time.Minute // from the boot
 	longestJumpAtOnce = time.Hour
 )
 
-// justBootedFor returns for how much longer this machine counts as just booted, or 0.
-func (c *logClock) justBootedFor() time.Duration {
+// JustBootedFor returns for how much longer this machine counts as just booted, or 0.
+func (c *Log) JustBootedFor() time.Duration {
 	if c.uptime == nil {
 		return 0
 	}
-	return max(0, ntpPatience-c.uptime())
+	return max(0, NTPPatience-c.uptime())
 }
 
 // clockWait is a jump of log time that has to wait. The zero value means no wait.
@@ -40,7 +40,7 @@ type clockWait struct {
 // The rule takes a second median, in which each machine that has just booted shows the time of the last
 // entry. The jump waits while the first median is more than longestJumpAtOnce ahead of the second.
 // That ends once a majority of the clocks supports the jump, and is of machines that are long up.
-func waitBeforeJump(clocks []wallClock, lastEntry fsm.Time) clockWait {
+func waitBeforeJump(clocks []Wall, lastEntry fsm.Time) clockWait {
 	median := lowerMedian(clocks)
 	nearMedian := median.Add(-longestJumpAtOnce)
 	if lastEntry == 0 || lastEntry >= nearMedian { // 0: a first start
@@ -49,8 +49,8 @@ func waitBeforeJump(clocks []wallClock, lastEntry fsm.Time) clockWait {
 
 	var supportersBootedFor []time.Duration
 	for _, c := range clocks {
-		if c.shows >= nearMedian {
-			supportersBootedFor = append(supportersBootedFor, c.justBootedFor)
+		if c.Shows >= nearMedian {
+			supportersBootedFor = append(supportersBootedFor, c.JustBootedFor)
 		}
 	}
 	slices.Sort(supportersBootedFor)
@@ -67,11 +67,11 @@ func (w clockWait) describe() string {
 	}
 	return fmt.Sprintf("the cluster waits %s more for NTP, because the clocks of machines that have just booted "+
 		"are %s ahead of the last write; if they are wrong, correct them or stop the nodes before then, or keys will be forgotten",
-		idem.FormatDuration(max(time.Second, w.left.Truncate(time.Second))), formatClockDifference(w.jump))
+		idem.FormatDuration(max(time.Second, w.left.Truncate(time.Second))), FormatDifference(w.jump))
 }
 
-// formatClockDifference returns d, which may be years, in the precision that people need.
-func formatClockDifference(d time.Duration) string {
+// FormatDifference returns d, which may be years, in the precision that people need.
+func FormatDifference(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d >= 2*day:

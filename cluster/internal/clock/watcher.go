@@ -1,4 +1,4 @@
-package cluster
+package clock
 
 import (
 	"context"
@@ -18,8 +18,8 @@ const (
 	remindOfWaitEvery    = time.Minute
 )
 
-// logTimeWatcherHost is what a logTimeWatcher needs of its node.
-type logTimeWatcherHost interface {
+// Host is what a logTimeWatcher needs of its node.
+type Host interface {
 	IsLeader() bool
 	CheckIsEstablishedLeader() error
 	LeadersPong() *peerpb.Pong // nil unless another node leads and responds
@@ -27,11 +27,11 @@ type logTimeWatcherHost interface {
 	SetWarnings(source string, warnings ...idem.Warning)
 }
 
-// logTimeWatcher tells the operator when log time waits before a jump, and when it differs from the wall
-// clocks. It changes no time: logClock.nextTimestamp decides that.
-type logTimeWatcher struct {
-	host  logTimeWatcherHost
-	clock *logClock
+// Watcher tells the operator when log time waits before a jump, and when it differs from the wall
+// clocks. It changes no time: Log.nextTimestamp decides that.
+type Watcher struct {
+	host  Host
+	clock *Log
 	log   *slog.Logger
 
 	// wait is that of this node, if it led. It is posted, so that the reply to a ping reads no log.
@@ -41,45 +41,45 @@ type logTimeWatcher struct {
 	warnedOf     string    // the kind of the present warning
 }
 
-// newLogTimeWatcher returns a watcher of clock, which does nothing until run is called.
-func newLogTimeWatcher(host logTimeWatcherHost, clock *logClock, log *slog.Logger) *logTimeWatcher {
-	return &logTimeWatcher{host: host, clock: clock, log: log}
+// NewWatcher returns a watcher of clock, which does nothing until run is called.
+func NewWatcher(host Host, clock *Log, log *slog.Logger) *Watcher {
+	return &Watcher{host: host, clock: clock, log: log}
 }
 
 // WaitLeft returns how much longer this node would wait before a jump of log time, if it led.
-func (w *logTimeWatcher) WaitLeft() time.Duration { return w.wait.Get().left }
+func (w *Watcher) WaitLeft() time.Duration { return w.wait.Get().left }
 
-// run posts the wait and the warnings until ctx ends.
-func (w *logTimeWatcher) run(ctx context.Context) {
+// Run posts the wait and the warnings until ctx ends.
+func (w *Watcher) Run(ctx context.Context) {
 	for every := sleep.FastTick; !sleep.UntilBoundary(ctx, every); {
-		if anchored, _ := w.clock.isAnchored(); anchored {
+		if anchored, _ := w.clock.IsAnchored(); anchored {
 			w.wait.Set(clockWait{})
 			every = time.Second
 		} else {
 			w.wait.Set(w.clock.waitBeforeFirstTimestamp(w.host.LastEntryTime()))
 		}
-		w.logWait(w.describeLeadersWait())
+		w.logWait(w.DescribeLeadersWait())
 		w.warnIfLogTimeIsOff()
 	}
 }
 
-// describeOwnWait describes the wait of this node if it leads, or returns "".
-func (w *logTimeWatcher) describeOwnWait() string {
+// DescribeOwnWait describes the wait of this node if it leads, or returns "".
+func (w *Watcher) DescribeOwnWait() string {
 	if !w.host.IsLeader() || w.host.CheckIsEstablishedLeader() == nil {
 		return ""
 	}
 	return w.wait.Get().describe()
 }
 
-// describeLeadersWait describes the wait of the leader, whichever node that is, or returns "".
-func (w *logTimeWatcher) describeLeadersWait() string {
+// DescribeLeadersWait describes the wait of the leader, whichever node that is, or returns "".
+func (w *Watcher) DescribeLeadersWait() string {
 	if pong := w.host.LeadersPong(); pong != nil {
 		return pong.ClockWait
 	}
-	return w.describeOwnWait()
+	return w.DescribeOwnWait()
 }
 
-func (w *logTimeWatcher) logWait(wait string) {
+func (w *Watcher) logWait(wait string) {
 	switch {
 	case wait == "":
 		w.waitLoggedAt = time.Time{}
@@ -90,8 +90,8 @@ func (w *logTimeWatcher) logWait(wait string) {
 }
 
 // warnIfLogTimeIsOff warns only on the leader, so that the status has the warning once.
-func (w *logTimeWatcher) warnIfLogTimeIsOff() {
-	logTime, median, known := w.clock.compareWithWallClocks()
+func (w *Watcher) warnIfLogTimeIsOff() {
+	logTime, median, known := w.clock.CompareWithWallClocks()
 	if !known || !w.host.IsLeader() || logTime.Sub(median).Abs() <= largestLogTimeOffset {
 		w.host.SetWarnings("clock")
 		w.warnedOf = ""
@@ -112,7 +112,7 @@ func newLogTimeWarning(logTime, median fsm.Time) idem.Warning {
 		checkClocks = "first compare the clocks with a trusted source. If they are wrong, correct them, and restart no node. "
 		runbook     = ": see docs/repair/alerts.md#oncedlogtimeoff"
 	)
-	difference := formatClockDifference(logTime.Sub(median).Abs())
+	difference := FormatDifference(logTime.Sub(median).Abs())
 	agreeAt := median + steerDivisor*max(logTime-median, median-logTime)
 	agree := agreeAt.Std().Format("2 January 2006 at 15:04 UTC")
 
