@@ -197,7 +197,7 @@ const FirstCredential = "admin"
 
 // Credentials returns the credentials as of the last applied entry. It takes no
 // lock. A node that is cut off from the others misses changes.
-func (n *Node) Credentials() *fsm.Credentials { return n.fsm.credentials.Load() }
+func (n *Node) Credentials() *fsm.Credentials { return n.fsm.Credentials() }
 
 // createFirstAdmin creates the cluster's first admin, if this node has a first token and
 // there is no admin. The caller must lead and have applied an entry of its own

@@ -46,7 +46,7 @@ func (n *Node) watchDiskSpace(ctx context.Context) {
 	for was := false; !sleep.UntilBoundary(ctx, diskSpaceCheckEvery); {
 		refused := n.facts.snapshotRefused.Swap(false)
 		n.SetWarnings("snapshot",
-			stuck.updateWarnings(n.store.States.SnapshotLackedRoom() || refused, n.fsm.appliedIndex.Load())...)
+			stuck.updateWarnings(n.store.States.SnapshotLackedRoom() || refused, n.fsm.lastAppliedIndex())...)
 		space := n.diskSpace()
 		switch {
 		case space.Short() && !was:

@@ -23,13 +23,13 @@ const watchKeysEvery = 500 * time.Millisecond
 
 // lacksCurrentEncryptionKey reports whether encryption is on, and this node cannot encrypt.
 func (n *Node) lacksCurrentEncryptionKey() bool {
-	current := encryption.ID(n.fsm.encryptionKey.Load())
+	current := encryption.ID(n.fsm.EncryptionKey())
 	return current != 0 && !n.cfg.Keyring.Has(current)
 }
 
 // encryptionReadinessChecks returns the checks of readiness that encryption adds.
 func (n *Node) encryptionReadinessChecks() []idem.Check {
-	current := encryption.ID(n.fsm.encryptionKey.Load())
+	current := encryption.ID(n.fsm.EncryptionKey())
 	switch {
 	case current == 0:
 		return nil
@@ -65,7 +65,7 @@ func (n *Node) watchEncryptionKeys(ctx context.Context) {
 		switch {
 		case lacks && !lacked:
 			n.log.Error("this node lacks the current encryption key, so it grants no claim and records no response",
-				"key_id", encryption.ID(n.fsm.encryptionKey.Load()).String())
+				"key_id", encryption.ID(n.fsm.EncryptionKey()).String())
 		case lacked && !lacks:
 			n.log.Info("this node has the current encryption key again")
 		}
@@ -91,7 +91,7 @@ func (n *Node) addEncryptionKeysToPong(p *peerpb.Pong) {
 }
 
 func (n *Node) updateEncryptionWarnings() {
-	if n.cfg.Keyring != nil || n.fsm.encryptionKey.Load() != 0 {
+	if n.cfg.Keyring != nil || n.fsm.EncryptionKey() != 0 {
 		n.SetWarnings("encryption", n.encryptionWarnings()...)
 	}
 }
@@ -107,7 +107,7 @@ func (n *Node) encryptionWarnings() (warnings []idem.Warning) {
 		})
 	}
 
-	current := encryption.ID(n.fsm.encryptionKey.Load())
+	current := encryption.ID(n.fsm.EncryptionKey())
 	needed := n.facts.keysNeeded.Get()
 	if current == 0 && n.caughtUp.Load() {
 		warnings = append(warnings, idem.Warning{

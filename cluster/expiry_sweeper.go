@@ -99,7 +99,7 @@ func (n *Node) runExpirySweeps(ctx context.Context) {
 			}
 
 			took := time.Since(began)
-			throttle.adaptToBacklog(time.Now(), time.Duration(n.fsm.sweepTimePerRecord.Load()))
+			throttle.adaptToBacklog(time.Now(), n.fsm.SweepTimePerRecord())
 			checked = n.checkStateHashIfDue(ctx, checked)
 			n.pauseAfterSweep(ctx, &throttle, took)
 		}

@@ -42,7 +42,7 @@ func (n *Node) halt(e *HaltError) {
 	n.haltOnce.Do(func() {
 		n.haltCause.Store(e)
 		close(n.halted)
-		n.fsm.halted.Store(true)
+		n.fsm.MarkHalted()
 		n.log.Error("halted", "error", e.Err, "exit", e.ExitCode)
 		go n.cfg.OnHalt(e)
 	})

@@ -121,7 +121,7 @@ var freeSpaceFromProto = map[peerpb.Room]health.FreeSpace{
 
 // missingOlderEncryptionKeys returns the older encryption keys that responses need, and that a node lacks.
 func (n *Node) missingOlderEncryptionKeys(has func(id uint64) bool) (missing []uint64) {
-	current := n.fsm.encryptionKey.Load()
+	current := n.fsm.EncryptionKey()
 	for _, k := range n.facts.keysNeeded.Get() {
 		if k.ID != current && !has(k.ID) {
 			missing = append(missing, k.ID)

@@ -129,10 +129,17 @@ func (n *Node) isKeyFilterStale() (stale bool) {
 // buildKeyFilter gives the machine a new filter. It returns the build, whose records are not
 // checked yet, or nil if it has not finished.
 func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
-	n.fsm.mu.Lock()
-	m := n.fsm.machine
-	build, records, first, began := m.Fill(), m.RecordCount(), !m.HasFilter(), time.Now()
-	n.fsm.mu.Unlock()
+	var (
+		m       *fsm.Machine // a snapshot may replace it during the build
+		build   *fsm.Filling
+		records int64
+		first   bool
+		began   time.Time
+	)
+	n.fsm.Update(func(current *fsm.Machine) {
+		m = current
+		build, records, first, began = m.Fill(), m.RecordCount(), !m.HasFilter(), time.Now()
+	})
 
 	stop := func() bool { return ctx.Err() != nil }
 	if first {
@@ -158,13 +165,10 @@ func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 		return nil, err
 	}
 
-	n.fsm.mu.Lock()
-	addLate := build.TakeLate()
-	n.fsm.mu.Unlock()
+	var addLate func()
+	n.fsm.Update(func(*fsm.Machine) { addLate = build.TakeLate() })
 	addLate()
-	n.fsm.mu.Lock()
-	m.Filled(build)
-	n.fsm.mu.Unlock()
+	n.fsm.Update(func(*fsm.Machine) { m.Filled(build) })
 
 	if records >= minRecordsToLog {
 		n.log.Info("the filter for new keys is full", "records", records, "took", time.Since(began).Round(time.Millisecond))

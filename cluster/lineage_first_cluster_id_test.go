@@ -10,7 +10,11 @@ import (
 func TestLineageStaysTheFirstClusterIDAcrossRestores(t *testing.T) {
 	t.Parallel()
 	m := fsm.New(fsm.NewMemory())
-	started := func() *Node { return &Node{cfg: Config{DataDir: "data"}, fsm: &raftFSM{machine: m}} }
+	started := func() *Node {
+		n := &Node{cfg: Config{DataDir: "data"}, fsm: newRaftFSM(fsmOptions{})}
+		n.fsm.Load(nil, m)
+		return n
+	}
 	n := started()
 	if got := n.Lineage(); got != "" {
 		t.Errorf("lineage without data = %q, want none", got)

@@ -140,7 +140,7 @@ func (n *Node) addOrPromoteMember(ctx context.Context, x *fsmpb.NodeState, serve
 		return false, nil
 	}
 	pong, ok := n.peers.waitForPeerIndex(ctx, s, n.fsm.lastAppliedIndex())
-	if !ok || pong.Joining || pong.Level < n.fsm.level.Load() {
+	if !ok || pong.Joining || pong.Level < n.fsm.Level() {
 		return false, nil
 	}
 	with := slices.Clone(servers)

@@ -36,7 +36,7 @@ func newMetricsCollector(n *Node) *metricsCollector {
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 8},
 		}),
 	}
-	n.fsm.sweepDurations, n.fsm.otherDurations = c.applies.WithLabelValues("sweep"), c.applies.WithLabelValues("other")
+	n.fsm.ObserveDurations(c.applies.WithLabelValues("sweep"), c.applies.WithLabelValues("other"))
 
 	add := func(name, help string, labels ...string) {
 		c.descs[name] = prometheus.NewDesc(name, help, labels, nil)
@@ -219,7 +219,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	counter("onced_forwarded_total", n.forwarded.Load())
 	counter("onced_local_answers_total", n.localResponses.Load())
 	gauge("onced_waiting_commands", float64(n.entryBatcher.queue.queuedCommands()+n.forwardBatcher.queue.queuedCommands()))
-	gauge("onced_parked_calls", float64(n.fsm.waiters.parked.Load()))
+	gauge("onced_parked_calls", float64(n.fsm.KeyWaiters().Parked()))
 
 	logBytes, stateBytes := n.Sizes()
 	gauge("onced_log_bytes", float64(logBytes))

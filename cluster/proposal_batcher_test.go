@@ -217,7 +217,7 @@ func TestAnEntryThatAHaltedLeaderDidNotApplyIsIndeterminate(t *testing.T) {
 		n := startTestCluster(t, 1, "", nil).nodes[0]
 		claim, _ := mustPropose(t, n, reserveCmd("first-key"))
 
-		n.fsm.halted.Store(true)
+		n.fsm.MarkHalted()
 		e := &fsm.Entry{LeaseTerm: n.readyTerm.Load(), Commands: []*fsm.Command{commitCmd("first-key", claim.Record.Token)}}
 		if o := n.stampAndAppendEntry(t.Context(), e).wait(); o.fate != indeterminate {
 			t.Errorf("a commit that is in the log, but was not applied: fate = %d, want indeterminate", o.fate)

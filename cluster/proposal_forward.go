@@ -188,10 +188,6 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 	return resp
 }
 
-// maxDecisionBytes limits the responses that an entry reads, and those in a reply between
-// nodes; the rest are left out.
-const maxDecisionBytes = 4 << 20
-
 // decisionToProto converts a decision. Responses beyond maxDecisionBytes are left
 // out, because a list of replays can be larger than any message. So are those for which
 // the rest of the records leaves no space.

@@ -59,7 +59,6 @@ var (
 	errNotReady        = errors.New("the leader has not yet applied an entry of its own term")
 	errOverloaded      = errors.New("the propose queue is full")
 	errClosing         = errors.New("the node is stopping")
-	errHalted          = errors.New("the node has halted")
 	errStarting        = errors.New("the node has not joined the others yet")
 	errLate            = errors.New("the call's deadline passed before it was proposed")
 	errNoResponse      = errors.New("no response before the deadline")

@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/onced/onced/fsm"
@@ -31,7 +29,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 		var lease time.Duration // time until the lease of the other claim ends; 0: do not park
 		var waiter *inFlightKeyWaiter
 		if key != "" {
-			waiter = n.fsm.waiters.register(c.Namespace, key)
+			waiter = n.fsm.KeyWaiters().register(c.Namespace, key)
 			lease = n.remainingLeaseOfOtherHolder(c, key)
 		}
 		if n.isDraining() {
@@ -40,7 +38,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 
 		if lease == 0 || !time.Now().Before(until) {
 			if waiter != nil {
-				n.fsm.waiters.unregister(waiter)
+				n.fsm.KeyWaiters().unregister(waiter)
 			}
 			d, err := n.replayResponseOrPropose(ctx, basis, c)
 			if err != nil || d.Results[0].Code != idem.CodeInFlight || !time.Now().Before(until) {
@@ -64,7 +62,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 		}
 		t.Stop()
 		parked += time.Since(began)
-		n.fsm.waiters.unregister(waiter)
+		n.fsm.KeyWaiters().unregister(waiter)
 		if ctx.Err() != nil || n.ctx.Err() != nil {
 			return nil, newUnavailableError(rejected, errClosing)
 		}
@@ -112,83 +110,5 @@ func (n *Node) waitForApplied(ctx context.Context, index uint64) bool {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() { close(done) })
 	defer stop()
-	return n.fsm.applied.wait(done, index)
-}
-
-// inFlightKeyWaiters holds the calls that are parked on keys of this node. The apply loop
-// wakes them. A call must register before it reads the key, so that it misses no
-// change.
-type inFlightKeyWaiters struct {
-	parked atomic.Int64
-
-	mu   sync.Mutex
-	keys map[namespacedIdempotencyKey]map[*inFlightKeyWaiter]struct{}
-}
-
-type namespacedIdempotencyKey struct{ namespace, key string }
-
-// inFlightKeyWaiter is one parked call. C holds at most one value.
-type inFlightKeyWaiter struct {
-	C   chan struct{}
-	key namespacedIdempotencyKey
-}
-
-func newInFlightKeyWaiters() *inFlightKeyWaiters {
-	return &inFlightKeyWaiters{keys: map[namespacedIdempotencyKey]map[*inFlightKeyWaiter]struct{}{}}
-}
-
-// register registers a call on a key until unregister is called.
-func (w *inFlightKeyWaiters) register(namespace, key string) *inFlightKeyWaiter {
-	p := &inFlightKeyWaiter{make(chan struct{}, 1), namespacedIdempotencyKey{namespace, key}}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	set := w.keys[p.key]
-	if set == nil {
-		set = map[*inFlightKeyWaiter]struct{}{}
-		w.keys[p.key] = set
-	}
-	set[p] = struct{}{}
-	w.parked.Add(1)
-	return p
-}
-
-func (w *inFlightKeyWaiters) unregister(p *inFlightKeyWaiter) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	set := w.keys[p.key]
-	delete(set, p)
-	if len(set) == 0 {
-		delete(w.keys, p.key)
-	}
-	w.parked.Add(-1)
-}
-
-// wake wakes every call that is parked on a key.
-func (w *inFlightKeyWaiters) wake(namespace, key string) {
-	if w.parked.Load() == 0 {
-		return
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for p := range w.keys[namespacedIdempotencyKey{namespace, key}] {
-		p.signal()
-	}
-}
-
-// wakeAll wakes every parked call, because the whole state was replaced.
-func (w *inFlightKeyWaiters) wakeAll() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, set := range w.keys {
-		for p := range set {
-			p.signal()
-		}
-	}
-}
-
-func (w *inFlightKeyWaiter) signal() {
-	select {
-	case w.C <- struct{}{}:
-	default:
-	}
+	return n.fsm.WaitIndex(done, index)
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -19,29 +20,62 @@ import (
 	"github.com/onced/onced/internal/events"
 )
 
+// errHalted is the response to every entry and snapshot once the node has halted.
+var errHalted = errors.New("the node has halted")
+
+// fsmOptions configures a raftFSM. Only Halt is required.
+type fsmOptions struct {
+	Closing    <-chan struct{} // closed when the node stops
+	KnownLevel uint32          // the highest feature level of this version; 0: fsm.Level
+	Recovering bool            // a state hash that differs does not halt: no leader is left to follow
+	Leases     *clock.Lease    // is anchored at each entry and snapshot
+
+	// The hooks are called without the state's lock.
+	Halt      func(*storage.HaltError)
+	OnLive    func(stamp fsm.Time)          // called after each entry
+	OnMember  func()                        // called when an entry has changed the cluster id or the nodes
+	OnConfig  func(raft.Configuration)      // called when the members have changed
+	OnInstall func() *storage.HaltError     // called when a snapshot has replaced the state
+	OnApplied func(index, stateHash uint64) // called after each entry, for tests
+	OnLevel   func(level uint32)            // called when the level has changed; the next entry waits until it returns
+}
+
+func (o fsmOptions) withDefaults() fsmOptions {
+	o.KnownLevel = cmp.Or(o.KnownLevel, fsm.Level)
+	if o.Leases == nil {
+		o.Leases = clock.NewLease(time.Now)
+	}
+	if o.OnLive == nil {
+		o.OnLive = func(fsm.Time) {}
+	}
+	if o.OnMember == nil {
+		o.OnMember = func() {}
+	}
+	if o.OnConfig == nil {
+		o.OnConfig = func(raft.Configuration) {}
+	}
+	if o.OnInstall == nil {
+		o.OnInstall = func() *storage.HaltError { return nil }
+	}
+	if o.OnLevel == nil {
+		o.OnLevel = func(uint32) {}
+	}
+	return o
+}
+
 // raftFSM adapts the state machine to raft. It applies entries on raft's goroutine,
 // and wakes those who wait for a key or an index.
 type raftFSM struct {
-	closing   <-chan struct{} // closed when the node stops
-	halt      func(*HaltError)
-	onLive    func(stamp fsm.Time)          // called after each entry
-	onMember  func()                        // called when an entry has changed the cluster id or the nodes
-	onConfig  func(raft.Configuration)      // called when the members have changed
-	onInstall func() *HaltError             // called when a snapshot has replaced the state
-	onApplied func(index, stateHash uint64) // Config.onApplied
+	opts fsmOptions
 
 	sweepDurations, otherDurations prometheus.Observer // how long entries take, with and without a sweep; nil: metrics are off
 
 	sweepTimePerRecord atomic.Int64 // time that the last sweep took for each record
 
-	recovering bool // a state hash that differs does not halt: no leader is left to follow
-
 	halted  atomic.Bool
 	decoder fsm.EntryDecoder // used only on raft's goroutine
 
-	knownLevel uint32             // the highest feature level of this version
-	level      atomic.Uint32      // the active level; never 0
-	onLevel    func(level uint32) // called when the level has changed; the next entry waits until it returns
+	level atomic.Uint32 // the active level; never 0
 
 	mu      sync.RWMutex // guards the pointer machine and the state behind it
 	machine *fsm.Machine
@@ -54,7 +88,6 @@ type raftFSM struct {
 
 	load    writeLoadMeter
 	events  *events.Log
-	leases  *clock.Lease
 	waiters *inFlightKeyWaiters
 	applied *appliedIndexWaiter
 }
@@ -64,22 +97,30 @@ var (
 	_ raft.ConfigurationStore = (*raftFSM)(nil)
 )
 
-func newRaftFSM(halt func(*HaltError)) *raftFSM {
+// newRaftFSM returns an empty state in memory, which serves until Load.
+func newRaftFSM(o fsmOptions) *raftFSM {
 	s := &storage.States{}
-	m, _ := s.Open(0) // in memory, until the node has opened its own state
+	m, _ := s.Open(0)
 	a := &raftFSM{
-		halt:    halt,
+		opts:    o.withDefaults(),
 		machine: m, states: s,
-		events:     events.New(),
-		leases:     clock.NewLease(time.Now),
-		waiters:    newInFlightKeyWaiters(),
-		applied:    newAppliedIndexWaiter(),
-		knownLevel: fsm.Level,
-		onInstall:  func() *HaltError { return nil },
-		onLevel:    func(uint32) {}, onLive: func(fsm.Time) {}, onMember: func() {}, onConfig: func(raft.Configuration) {},
+		events:  events.New(),
+		waiters: newInFlightKeyWaiters(),
+		applied: newAppliedIndexWaiter(),
 	}
 	a.level.Store(1)
 	return a
+}
+
+// Load switches to m, whose state is kept in states. Call it before the first entry.
+func (rf *raftFSM) Load(states *storage.States, m *fsm.Machine) {
+	rf.states = states
+	rf.replaceStateMachine(m)
+}
+
+// ObserveDurations reports how long entries take, with and without a sweep. Call it before the first entry.
+func (rf *raftFSM) ObserveDurations(sweep, other prometheus.Observer) {
+	rf.sweepDurations, rf.otherDurations = sweep, other
 }
 
 // applyResult is the response of an entry's future.
@@ -127,17 +168,17 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 	rf.withReadLock(func(m *fsm.Machine) { rf.events.Applied(m, l.Index, e, results) })
 	rf.recordApplyDuration(e, results, time.Since(began))
 	rf.setFeatureLevel(level)
-	if rf.onApplied != nil {
-		rf.onApplied(l.Index, hash)
+	if rf.opts.OnApplied != nil {
+		rf.opts.OnApplied(l.Index, hash)
 	}
-	if diverged && !rf.recovering {
+	if diverged && !rf.opts.Recovering {
 		rf.haltOnce(storage.Haltf("the state of this node differs from the leader's at index %d "+
 			"(%016x, the leader has %016x): %s", at, ours, theirs, storage.SeeDamaged))
 		return errHalted
 	}
 
-	rf.leases.AnchorAtAppliedEntry(l.Term, now.Lease)
-	rf.onLive(now.Time)
+	rf.opts.Leases.AnchorAtAppliedEntry(l.Term, now.Lease)
+	rf.opts.OnLive(now.Time)
 	membersChanged := false
 	for i, c := range e.Commands {
 		switch c.Op {
@@ -150,7 +191,7 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 		}
 	}
 	if membersChanged {
-		rf.onMember()
+		rf.opts.OnMember()
 	}
 
 	rf.applied.advanceAndWakeWaiters(l.Index)
@@ -158,7 +199,7 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 }
 
 // decodeEntry reads an entry, or returns why this version must halt.
-func (rf *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *HaltError) {
+func (rf *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *storage.HaltError) {
 	e, err := rf.decoder.Decode(l.Data)
 	switch {
 	case errors.Is(err, fsm.ErrUnknownFormat):
@@ -168,9 +209,9 @@ func (rf *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *HaltError) {
 			l.Index, len(l.Data), err, storage.SeeDamaged)
 	}
 	for _, c := range e.Commands {
-		if c.Level > rf.knownLevel {
+		if c.Level > rf.opts.KnownLevel {
 			return nil, newUnsupportedEntryHalt(l.Index,
-				fmt.Errorf("it raises the feature level to %d, and this version knows %d", c.Level, rf.knownLevel))
+				fmt.Errorf("it raises the feature level to %d, and this version knows %d", c.Level, rf.opts.KnownLevel))
 		}
 	}
 	return e, nil
@@ -178,7 +219,7 @@ func (rf *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *HaltError) {
 
 func (rf *raftFSM) setFeatureLevel(level uint32) {
 	if rf.level.Load() != level {
-		rf.onLevel(level)
+		rf.opts.OnLevel(level)
 		rf.level.Store(level)
 	}
 }
@@ -207,7 +248,7 @@ func (rf *raftFSM) StoreConfiguration(index uint64, c raft.Configuration) {
 		rf.appliedIndex.Store(index)
 	}
 	rf.mu.Unlock()
-	rf.onConfig(c)
+	rf.opts.OnConfig(c)
 }
 
 // Snapshot implements raft.FSM. The state is already in the engine.
@@ -228,12 +269,12 @@ func (rf *raftFSM) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return fmt.Errorf("snapshot refused: %w", err)
 	}
-	if halt := rf.onInstall(); halt != nil {
+	if halt := rf.opts.OnInstall(); halt != nil {
 		rf.haltOnce(halt)
-		<-rf.closing // raft must not go on with this log
+		<-rf.opts.Closing // raft must not go on with this log
 		return errHalted
 	}
-	rf.onMember()
+	rf.opts.OnMember()
 	rf.waiters.wakeAll()
 	return nil
 }
@@ -248,7 +289,7 @@ func (rf *raftFSM) replaceStateMachine(m *fsm.Machine) {
 	rf.encryptionKey.Store(m.CurrentEncryptionKey())
 	rf.mu.Unlock()
 	rf.setFeatureLevel(m.Level())
-	rf.leases.AnchorAtSnapshot(m.Moment().Lease)
+	rf.opts.Leases.AnchorAtSnapshot(m.Moment().Lease)
 	rf.events.Begin(m.Index())
 	rf.applied.advanceAndWakeWaiters(m.Index())
 }
@@ -261,68 +302,79 @@ func (rf *raftFSM) frozenView() *fsm.View {
 	return rf.machine.View()
 }
 
-// withReadLock runs f under the read lock.
+// withReadLock runs f under the read lock. Calls must not be nested: a writer that waits in between deadlocks them.
 func (rf *raftFSM) withReadLock(f func(m *fsm.Machine)) {
 	rf.mu.RLock()
 	defer rf.mu.RUnlock()
 	f(rf.machine)
 }
 
+// Update runs f under the write lock. Only entries may change what replicas must agree on, so this is
+// for what a node keeps beside that, such as the key filter.
+func (rf *raftFSM) Update(f func(m *fsm.Machine)) {
+	rf.mu.Lock()
+	defer rf.mu.Unlock()
+	f(rf.machine)
+}
+
+// lastAppliedTime returns the log time and the lease time of the last entry. It takes the read lock.
 func (rf *raftFSM) lastAppliedTime() (t fsm.Moment) {
 	rf.withReadLock(func(m *fsm.Machine) { t = m.Moment() })
 	return t
 }
 
-func (rf *raftFSM) haltOnce(e *HaltError) {
+// MarkHalted makes the state refuse all further entries, for a node that has halted by itself.
+func (rf *raftFSM) MarkHalted() { rf.halted.Store(true) }
+
+// haltOnce is MarkHalted, and calls fsmOptions.Halt unless the node has halted before.
+func (rf *raftFSM) haltOnce(e *storage.HaltError) {
 	if !rf.halted.Swap(true) {
-		rf.halt(e)
-	}
-}
-
-// appliedIndexWaiter lets goroutines wait until an index is applied.
-type appliedIndexWaiter struct {
-	mu      sync.Mutex
-	index   uint64
-	waiting map[chan struct{}]uint64
-}
-
-func newAppliedIndexWaiter() *appliedIndexWaiter {
-	return &appliedIndexWaiter{waiting: map[chan struct{}]uint64{}}
-}
-
-func (w *appliedIndexWaiter) advanceAndWakeWaiters(index uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.index = max(w.index, index)
-	for ch, want := range w.waiting {
-		if want <= w.index {
-			close(ch)
-			delete(w.waiting, ch)
-		}
-	}
-}
-
-// wait returns true once index is applied, or false if done is closed first.
-func (w *appliedIndexWaiter) wait(done <-chan struct{}, index uint64) bool {
-	w.mu.Lock()
-	if index <= w.index {
-		w.mu.Unlock()
-		return true
-	}
-	ch := make(chan struct{})
-	w.waiting[ch] = index
-	w.mu.Unlock()
-	select {
-	case <-ch:
-		return true
-	case <-done:
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.waiting, ch)
-		return index <= w.index
+		rf.opts.Halt(e)
 	}
 }
 
 // lastAppliedIndex returns the machine's index without its lock, so that callers may hold that
 // lock. Taking a read lock twice deadlocks if a writer waits in between.
 func (rf *raftFSM) lastAppliedIndex() uint64 { return rf.appliedIndex.Load() }
+
+// WaitIndex returns true once index is applied, or false if done is closed first.
+func (rf *raftFSM) WaitIndex(done <-chan struct{}, index uint64) bool {
+	return rf.applied.wait(done, index)
+}
+
+// The methods below do not take the state's lock either.
+
+// Level returns the active feature level, which is never 0.
+func (rf *raftFSM) Level() uint32 { return rf.level.Load() }
+
+// Credentials returns the credentials as of the last applied entry.
+func (rf *raftFSM) Credentials() *fsm.Credentials { return rf.credentials.Load() }
+
+// Generation returns a number that rises with each restore or recovery.
+func (rf *raftFSM) Generation() uint64 { return rf.generation.Load() }
+
+// EncryptionKey returns the id of the current encryption key, or 0.
+func (rf *raftFSM) EncryptionKey() uint64 { return rf.encryptionKey.Load() }
+
+// SweepTimePerRecord returns the time that the last sweep took for each record.
+func (rf *raftFSM) SweepTimePerRecord() time.Duration {
+	return time.Duration(rf.sweepTimePerRecord.Load())
+}
+
+// Busy reports whether callers change so many records that other work must leave them time.
+func (rf *raftFSM) Busy() bool { return rf.load.isWriteRateHigh(time.Now()) }
+
+// Events returns the log of recent events, to which each entry adds its own.
+func (rf *raftFSM) Events() *events.Log { return rf.events }
+
+// KeyWaiters returns the calls that wait for an entry to change a key.
+func (rf *raftFSM) KeyWaiters() *inFlightKeyWaiters { return rf.waiters }
+
+// maxDecisionBytes limits the responses that an entry reads, and those in a reply between
+// nodes; the rest are left out.
+const maxDecisionBytes = 4 << 20
+
+// newUnsupportedEntryHalt returns the halt for an entry that this version cannot read or apply.
+func newUnsupportedEntryHalt(index uint64, why error) *storage.HaltError {
+	return storage.Haltf("log entry %d was written by a later version: start that version on this data (%w)", index, why)
+}

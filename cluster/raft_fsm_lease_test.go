@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/clock"
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
@@ -33,13 +34,13 @@ type leaseSimulation struct {
 // restartNode restarts node i on its log.
 func (s *leaseSimulation) restartNode(i int) {
 	n, began := s.nodes[i], s.walls.now
-	n.raftFSM = newRaftFSM(func(e *HaltError) { s.t.Fatalf("the state machine halted: %v", e) })
+	n.raftFSM = newRaftFSM(fsmOptions{Halt: func(e *storage.HaltError) { s.t.Fatalf("the state machine halted: %v", e) }})
 	n.applied, n.pausedUntil = 0, time.Time{}
-	n.leases = clock.NewLease(func() time.Time {
+	n.opts.Leases = clock.NewLease(func() time.Time {
 		return began.Add(time.Duration(float64(s.walls.now.Sub(began)) * n.rate))
 	})
 	s.walls.resetLogClock(i)
-	n.onLive = func(stamp fsm.Time) { s.walls.clocks[i].AnchorAtAppliedEntry(stamp, s.walls.now) }
+	n.opts.OnLive = func(stamp fsm.Time) { s.walls.clocks[i].AnchorAtAppliedEntry(stamp, s.walls.now) }
 }
 
 // applyLogOnUnpausedNodes makes the nodes that are not paused apply the log.
@@ -60,7 +61,7 @@ func (s *leaseSimulation) propose(i int, e *fsm.Entry) []fsm.Result {
 		s.t.Fatal("no stamp although all wall clocks are known")
 	}
 	e.TimeUs = int64(stamp)
-	n.leases.StampEntry(e)
+	n.opts.Leases.StampEntry(e)
 	data, err := fsm.EncodeEntry(e)
 	if err != nil {
 		s.t.Fatal(err)
@@ -79,7 +80,7 @@ func (s *leaseSimulation) advanceTime(d time.Duration) { s.walls.now = s.walls.n
 // elect makes node i the leader. It has the whole log, but may not have applied it.
 func (s *leaseSimulation) elect(i int) {
 	s.term++
-	s.nodes[i].leases.SetOwnLeaderTerm(s.term)
+	s.nodes[i].opts.Leases.SetOwnLeaderTerm(s.term)
 	s.propose(i, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_TICK}}})
 }
 
@@ -219,15 +220,72 @@ func TestNoLeaseEndsEarly(t *testing.T) {
 func TestLeaseTimeContinuesFromAnInstalledSnapshot(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(0, 0)
-	a := newRaftFSM(func(e *HaltError) { t.Errorf("the state machine halted: %v", e) })
-	a.leases = clock.NewLease(func() time.Time { return now })
-	installed := newRaftFSM(a.halt).machine
+	a := newRaftFSM(fsmOptions{Halt: func(e *storage.HaltError) { t.Errorf("the state machine halted: %v", e) }})
+	a.opts.Leases = clock.NewLease(func() time.Time { return now })
+	installed := newRaftFSM(fsmOptions{}).machine
 	installed.Apply(1, &fsm.Entry{TimeUs: 1, LeaseTimeUs: fsm.Micros(time.Minute)})
 
 	now = now.Add(time.Hour)
 	a.replaceStateMachine(installed)
 	now = now.Add(time.Second)
-	if got := a.leases.Read().Sub(0); got != 61*time.Second {
+	if got := a.opts.Leases.Read().Sub(0); got != 61*time.Second {
 		t.Errorf("lease time one second after a snapshot with 1m0s = %v, want 1m1s", got)
+	}
+}
+
+// fakeClusterClocks drives the clocks of several nodes by one true time. The wall clock of
+// each node is wrong by a fixed amount.
+type fakeClusterClocks struct {
+	now     time.Time
+	clocks  []*clock.Log
+	offsets []time.Duration
+}
+
+func (f *fakeClusterClocks) trueTime() time.Time { return f.now }
+
+// exchangeWallClocks makes every running node hear the wall clocks of the other running nodes.
+func (f *fakeClusterClocks) exchangeWallClocks(up []int) {
+	for _, i := range up {
+		for _, j := range up {
+			if i != j {
+				f.clocks[i].RecordPeerWallClock(fmt.Sprint(j), clock.Wall{Shows: fsm.TimeOf(f.now.Add(f.offsets[j]))}, 0)
+			}
+		}
+	}
+}
+
+// resetLogClock makes a node forget what it held in memory.
+func (f *fakeClusterClocks) resetLogClock(i int) {
+	c := clock.NewLog(f.trueTime, func() time.Time { return f.now.Add(f.offsets[i]) }, nil)
+	c.SetVoterCount(len(f.offsets))
+	f.clocks[i] = c
+}
+
+func newFakeClusterClocks(offsets ...time.Duration) *fakeClusterClocks {
+	w := &fakeClusterClocks{now: time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC), offsets: offsets}
+	w.clocks = make([]*clock.Log, len(offsets))
+	for i := range offsets {
+		w.resetLogClock(i)
+	}
+	return w
+}
+
+// An entry that was appended in another term than it was made in carries no lease
+// time: in between, a node whose clock was behind may have led.
+func TestLeaseTimeOfAnotherTermIsIgnored(t *testing.T) {
+	t.Parallel()
+	a := newRaftFSM(fsmOptions{Halt: func(e *storage.HaltError) { t.Errorf("the state machine halted: %v", e) }})
+	apply := func(index, madeIn, term uint64, lease time.Duration) fsm.LeaseTime {
+		data, err := fsm.EncodeEntry(&fsm.Entry{TimeUs: 1, LeaseTimeUs: fsm.Micros(lease), LeaseTerm: madeIn})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return a.Apply(&raft.Log{Index: index, Term: term, Data: data}).(applyResult).at.Lease
+	}
+	if got := apply(1, 2, 2, time.Second); got != 1_000_000 {
+		t.Fatalf("lease time after an entry of the same term = %d, want the entry's 1000000", got)
+	}
+	if got := apply(2, 2, 3, time.Minute); got != 1_000_000 {
+		t.Fatalf("lease time after an entry that was made in another term = %d, want it unchanged at 1000000", got)
 	}
 }

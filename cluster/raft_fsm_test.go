@@ -9,14 +9,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
 // newFSMRecordingHalts returns a raftFSM and the halts that it has reported.
-func newFSMRecordingHalts() (*raftFSM, *[]*HaltError) {
-	var halts []*HaltError
-	return newRaftFSM(func(e *HaltError) { halts = append(halts, e) }), &halts
+func newFSMRecordingHalts() (*raftFSM, *[]*storage.HaltError) {
+	var halts []*storage.HaltError
+	return newRaftFSM(fsmOptions{Halt: func(e *storage.HaltError) { halts = append(halts, e) }}), &halts
 }
 
 func newRaftLogEntry(t *testing.T, index uint64, cmds ...*fsm.Command) *raft.Log {
@@ -47,7 +48,7 @@ func TestAnUnreadableEntryHalts(t *testing.T) {
 		if got := a.lastAppliedIndex(); got != 1 {
 			t.Errorf("unreadable entry 2 (%s): applied up to %d, want 1", name, got)
 		}
-		if len(*halts) != 1 || (*halts)[0].ExitCode != ExitHalted || !strings.Contains((*halts)[0].Error(), "log entry 2 ") {
+		if len(*halts) != 1 || (*halts)[0].ExitCode != storage.ExitHalted || !strings.Contains((*halts)[0].Error(), "log entry 2 ") {
 			t.Errorf("unreadable entry 2 (%s): halts = %v, want one that names the entry", name, *halts)
 		}
 		if _, err := a.Snapshot(); !errors.Is(err, errHalted) {
@@ -74,7 +75,7 @@ func TestADivergedReplicaHalts(t *testing.T) {
 		case off == 0 && (len(*halts) != 0 || a.lastAppliedIndex() != 3):
 			t.Errorf("the same state hash as the leader: halts %v at index %d, want no halt and index 3",
 				*halts, a.lastAppliedIndex())
-		case off == 1 && (len(*halts) != 1 || (*halts)[0].ExitCode != ExitHalted || a.lastAppliedIndex() != 2):
+		case off == 1 && (len(*halts) != 1 || (*halts)[0].ExitCode != storage.ExitHalted || a.lastAppliedIndex() != 2):
 			t.Errorf("another state hash than the leader: halts %v at index %d, want one halt at index 2",
 				*halts, a.lastAppliedIndex())
 		}
@@ -157,5 +158,26 @@ func TestSnapshotsAreWrittenAndRestoredAtomically(t *testing.T) {
 	})
 	if len(*halts) != 0 {
 		t.Errorf("taking snapshots halted the node: %v", *halts)
+	}
+}
+
+// An entry of a later version is not damage: another binary helps, not other data.
+func TestAnEntryOfALaterVersionHaltsAndAsksForThatVersion(t *testing.T) {
+	t.Parallel()
+	unknown := reserveCmd("later-0001")
+	later := newRaftLogEntry(t, 2, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level + 1})
+	damaged := newRaftLogEntry(t, 2, unknown)
+	damaged.Data[0]++
+	for want, l := range map[string]*raft.Log{
+		"log entry 2 was written by a later version: start that version on this data": later,
+		"damaged data": damaged,
+	} {
+		a, halts := newFSMRecordingHalts()
+		a.Apply(newRaftLogEntry(t, 1, reserveCmd("order-0001")))
+		a.Apply(l)
+		if len(*halts) != 1 || !strings.Contains((*halts)[0].Error(), want) || a.lastAppliedIndex() != 1 {
+			t.Errorf("after an unreadable entry 2: halts %v at index %d, want one halt with %q at index 1",
+				*halts, a.lastAppliedIndex(), want)
+		}
 	}
 }

@@ -9,11 +9,7 @@ import (
 
 // ReadAhead does the reads that plan returns without the state machine's lock, so that what
 // follows finds its records in a cache. plan is called with the read lock.
-func (n *Node) ReadAhead(plan func(*fsm.Machine) []fsm.ColdRead) {
-	var reads []fsm.ColdRead
-	n.fsm.withReadLock(func(m *fsm.Machine) { reads = plan(m) })
-	n.fsm.states.ReadAhead(reads)
-}
+func (n *Node) ReadAhead(plan func(*fsm.Machine) []fsm.ColdRead) { n.fsm.ReadAhead(plan) }
 
 // prefetchRecordsForCommands reads ahead for commands, before they are replayed or proposed. On a leader
 // that spares the entry the wait, and with it the other callers.
@@ -33,15 +29,4 @@ func (n *Node) prefetchRecordsForCommands(cmds []*fsm.Command, responseBytes int
 		return duplicateDiskReadStats{}
 	}
 	return duplicateDiskReadStats{began, time.Now(), int(found.Load())}
-}
-
-// prefetchRecordsForEntry reads ahead for the entry that is applied next. Later entries wait for that,
-// but only for a fraction of the reads, and replays and queries go on.
-func (rf *raftFSM) prefetchRecordsForEntry(index uint64, e *fsm.Entry) {
-	if index <= rf.lastAppliedIndex() {
-		return
-	}
-	var reads []fsm.ColdRead
-	rf.withReadLock(func(m *fsm.Machine) { reads = m.ColdReadsOfEntry(e, maxDecisionBytes) })
-	rf.states.ReadAheadOfEntry(reads)
 }

@@ -78,3 +78,7 @@ func (n *Node) throttleDuplicatesReadFromDisk(ctx context.Context, r duplicateDi
 		_ = sleep.For(ctx, pause)
 	}
 }
+
+// Busy reports whether callers change so many records that other work must leave them time:
+// backups, building the key filter, and duplicates of old keys.
+func (n *Node) Busy() bool { return n.fsm.Busy() }

@@ -82,14 +82,15 @@ func rebuildStateFromArchive(ctx context.Context, s *storage.Store, job *restore
 	if err != nil {
 		return nil, got, err
 	}
-	return to.fsm.machine, got, nil
+	return to.machine, got, nil
 }
 
 // archiveRestoreTarget implements restore.Replica. It applies entries by the same code as a running node.
 type archiveRestoreTarget struct {
-	states *storage.States
-	fsm    *raftFSM
-	halt   *HaltError
+	states  *storage.States
+	fsm     *raftFSM
+	machine *fsm.Machine // of fsm
+	halt    *HaltError
 }
 
 func (r *archiveRestoreTarget) Install(
@@ -103,10 +104,12 @@ func (r *archiveRestoreTarget) Install(
 	if err != nil {
 		return nil, err
 	}
-	r.halt = nil
-	r.fsm = newRaftFSM(func(e *HaltError) { r.halt = e })
-	r.fsm.states, r.fsm.recovering = r.states, true // the restore itself handles a state hash that differs
-	r.fsm.replaceStateMachine(m)
+	r.machine, r.halt = m, nil
+	r.fsm = newRaftFSM(fsmOptions{
+		Halt:       func(e *HaltError) { r.halt = e },
+		Recovering: true, // the restore itself handles a state hash that differs
+	})
+	r.fsm.Load(r.states, m)
 	return m, nil
 }
 

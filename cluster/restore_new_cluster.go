@@ -211,9 +211,8 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 			return err
 		}
 		var halt *HaltError
-		machine := newRaftFSM(func(e *HaltError) { halt = e })
-		machine.states, machine.recovering = s.States, true
-		machine.replaceStateMachine(m)
+		machine := newRaftFSM(fsmOptions{Halt: func(e *HaltError) { halt = e }, Recovering: true})
+		machine.Load(s.States, m)
 
 		var members raft.Configuration
 		if marks, err := s.Snapshots.List(); err != nil {

@@ -312,7 +312,7 @@ func TestTheTimeOfTheLastEntryIsReadFromTheLog(t *testing.T) {
 		s.payOrders()
 		n := s.awaitLeader().node
 		applied := n.fsm.lastAppliedTime().Time
-		unflushed := &Node{fsm: newRaftFSM(nil), store: n.store}
+		unflushed := &Node{fsm: newRaftFSM(fsmOptions{}), store: n.store}
 		if got := unflushed.lastEntryTime(); got < applied || got > applied.Add(time.Second) { // an entry may be under way
 			t.Errorf("with an empty state, the data ends at %v, want about %v", got.Std(), applied.Std())
 		}
@@ -356,3 +356,5 @@ func TestTheLeaderWarnsWhileLogTimeIsOverAMinuteOff(t *testing.T) {
 		}
 	})
 }
+
+const oneDay = 24 * time.Hour

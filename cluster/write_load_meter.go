@@ -34,7 +34,3 @@ func (m *writeLoadMeter) isWriteRateHigh(now time.Time) bool {
 	}
 	return m.busy
 }
-
-// Busy reports whether callers change so many records that other work must leave them time:
-// backups, building the key filter, and duplicates of old keys.
-func (n *Node) Busy() bool { return n.fsm.load.isWriteRateHigh(time.Now()) }

@@ -1,5 +1,0 @@
-package cluster
-
-import "time"
-
-const oneDay = 24 * time.Hour
