@@ -17,7 +17,7 @@ import (
 // nextTimestamp is clock.Log.nextTimestamp for this node's log. It logs a jump of log time.
 func (n *Node) nextTimestamp() (stamp fsm.Time, at time.Time, ok bool) {
 	if anchored, _ := n.clock.IsAnchored(); anchored {
-		return n.clock.NextTimestamp(n.fsm.lastAppliedTime().Time)
+		return n.clock.NextTimestamp(n.fsm.Moment().Time)
 	}
 
 	last := n.lastEntryTime()
@@ -32,7 +32,7 @@ func (n *Node) nextTimestamp() (stamp fsm.Time, at time.Time, ok bool) {
 // lastEntryTime returns the log time at which the data ends. After a crash, the state is behind the log.
 func (n *Node) lastEntryTime() fsm.Time {
 	var logged fsm.Time
-	for index, found := n.lastStoredLogIndex(), false; !found && index > n.fsm.lastAppliedIndex(); index-- {
+	for index, found := n.lastStoredLogIndex(), false; !found && index > n.fsm.Index(); index-- {
 		var l raft.Log
 		// The store itself reports an entry that it cannot read. An entry with extensions
 		// stands in for the last one of a snapshot, and has no time.
@@ -41,7 +41,7 @@ func (n *Node) lastEntryTime() fsm.Time {
 		}
 		logged, found = archive.EntryTime(&l)
 	}
-	return max(logged, n.fsm.lastAppliedTime().Time)
+	return max(logged, n.fsm.Moment().Time)
 }
 
 // nodeAsClockHost implements clock.Host.

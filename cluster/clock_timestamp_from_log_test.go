@@ -49,7 +49,7 @@ func testARestartedNodeReplaysNoResponseUntilItHearsALeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := c.nodes[old]
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		if r, ok := m.Record("default", "kept-on-disk"); !ok || !r.Settled() {
 			t.Fatal("the snapshot has no outcome: the test shows nothing")
 		}

@@ -46,7 +46,7 @@ func (n *Node) watchDiskSpace(ctx context.Context) {
 	for was := false; !sleep.UntilBoundary(ctx, diskSpaceCheckEvery); {
 		refused := n.facts.snapshotRefused.Swap(false)
 		n.SetWarnings("snapshot",
-			stuck.updateWarnings(n.store.States.SnapshotLackedRoom() || refused, n.fsm.lastAppliedIndex())...)
+			stuck.updateWarnings(n.store.States.SnapshotLackedRoom() || refused, n.fsm.Index())...)
 		space := n.diskSpace()
 		switch {
 		case space.Short() && !was:
@@ -120,7 +120,7 @@ func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 
 	forgetMustWait := slices.ContainsFunc(cmds, isForgetStep) && !n.store.States.HasSpaceToForget(n.diskSpace())
 
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		d.Index, d.Time, d.Lease = m.Index(), n.clock.EstimateNow(m.Now()), m.Moment().Lease
 		for i, c := range cmds {
 			if whyFull != "" && !storage.PassesFullDisk(c) || m.NeedsRoom(c, d.Time) {

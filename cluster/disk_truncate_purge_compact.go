@@ -38,7 +38,7 @@ func (n *Node) runLogTruncation(ctx context.Context) {
 
 // retainLogForPeersAndArchive keeps the entries that other members or the archive lack.
 func (n *Node) retainLogForPeersAndArchive() {
-	n.store.KeepLog(append(n.peerLogIndexes(), n.archiver.neededLogIndexes()...), n.fsm.lastAppliedTime().Time, n.diskSpace())
+	n.store.KeepLog(append(n.peerLogIndexes(), n.archiver.neededLogIndexes()...), n.fsm.Moment().Time, n.diskSpace())
 }
 
 // peerLogIndexes returns, for each other member, the index of an entry that it certainly has, or 0. The
@@ -68,7 +68,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 	for !sleep.UntilBoundary(ctx, purgeEvery) {
 		var records int64
 		var backlog bool // a compaction now would rewrite records that are about to go
-		n.fsm.withReadLock(func(m *fsm.Machine) {
+		n.fsm.Read(func(m *fsm.Machine) {
 			due, ok := m.NextDue()
 			records, backlog = m.RecordCount(), ok && due.Add(purgeEvery) < m.Now()
 		})

@@ -27,7 +27,7 @@ func TestAnIdleClusterDeletesOldLogAndExpiredResponses(t *testing.T) {
 				t.Errorf("idle %s keeps the log entries from %d to %d, want them deleted to free space",
 					x.id, first, end)
 			}
-			x.node.fsm.withReadLock(func(m *fsm.Machine) {
+			x.node.fsm.Read(func(m *fsm.Machine) {
 				if m.ResponsesDue(m.Now().Add(time.Hour)) {
 					t.Errorf("%s keeps expired responses", x.id)
 				}

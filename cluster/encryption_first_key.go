@@ -58,7 +58,7 @@ func (n *Node) hasEntryAfter(index uint64) bool {
 	if err != nil {
 		return true
 	}
-	last = max(last, n.fsm.lastAppliedIndex()) // after a snapshot, the log may end before the state
+	last = max(last, n.fsm.Index()) // after a snapshot, the log may end before the state
 
 	for i := index + 1; i <= last; i++ {
 		var l raft.Log

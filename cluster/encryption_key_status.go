@@ -75,7 +75,7 @@ func (n *Node) watchEncryptionKeys(ctx context.Context) {
 
 // neededEncryptionKeys returns the current key, and all keys that are current or needed.
 func (n *Node) neededEncryptionKeys() (current encryption.ID, needed []fsm.EncryptionKey) {
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		current, needed = encryption.ID(m.CurrentEncryptionKey()), m.EncryptionKeys(n.clock.EstimateNow(m.Now()))
 	})
 	return current, needed

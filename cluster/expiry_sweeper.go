@@ -132,7 +132,7 @@ func (n *Node) pauseSweepsUnlessWritesPileUp(ctx context.Context, p *sweepThrott
 // removes expired responses.
 func (n *Node) proposeTickAfterExpiry(ctx context.Context) {
 	now, ended := n.leases.Read(), false
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		ended = m.AnyLapsed(m.Moment().Lease, now) || m.ResponsesDue(n.clock.EstimateNow(m.Now()))
 	})
 	if ended {
@@ -152,7 +152,7 @@ func (n *Node) checkStateHashIfDue(ctx context.Context, last time.Time) time.Tim
 }
 
 func (n *Node) hasRecordsToSweep() (due bool) {
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		t, ok := m.NextDue()
 		due = ok && t <= n.clock.EstimateNow(m.Now())
 	})
@@ -163,7 +163,7 @@ func (n *Node) hasRecordsToSweep() (due bool) {
 // replica with another hash then halts.
 func (n *Node) proposeStateHashCheck(ctx context.Context) {
 	var tick *fsm.Command
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		index, hash := m.LastTick()
 		if m.Index() > index {
 			tick = &fsm.Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash}

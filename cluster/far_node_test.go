@@ -131,8 +131,8 @@ func awaitKeepingUp(reference, follower *Node, roundTrip, within time.Duration) 
 	var indexes []uint64
 	began, keepsUpSince := time.Now(), time.Now()
 	for ; time.Since(keepsUpSince) < 2*time.Second+3*roundTrip; time.Sleep(3 * roundTrip / samplesOfLag) {
-		indexes = append(indexes, reference.fsm.lastAppliedIndex())
-		want, has := indexes[max(0, len(indexes)-1-samplesOfLag)], follower.fsm.lastAppliedIndex()
+		indexes = append(indexes, reference.fsm.Index())
+		want, has := indexes[max(0, len(indexes)-1-samplesOfLag)], follower.fsm.Index()
 		if has >= want {
 			continue
 		}

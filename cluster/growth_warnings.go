@@ -36,7 +36,7 @@ func (n *Node) watchGrowth(ctx context.Context) {
 
 		var survey *fsm.GrowthSurvey
 		var records int64
-		n.fsm.withReadLock(func(m *fsm.Machine) { survey, records = m.SurveyGrowth(), m.RecordCount() })
+		n.fsm.Read(func(m *fsm.Machine) { survey, records = m.SurveyGrowth(), m.RecordCount() })
 		growth := survey.Forecast(float64(size.Responses), func() bool { return ctx.Err() != nil })
 
 		disk := diskGrowthWarnings(n.diskSpace(), size, growth, n.facts.outgrowsDisk.Load())

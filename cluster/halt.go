@@ -33,7 +33,7 @@ func (n *Node) haltOnCorruption(err error) {
 	if !errors.As(err, &h) {
 		h = storage.Haltf("%w", err)
 	}
-	n.fsm.haltOnce(h)
+	n.fsm.HaltOnce(h)
 	select {}
 }
 

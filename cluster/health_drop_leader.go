@@ -74,7 +74,7 @@ func (n *Node) dropLeaderIfUnhealthy(ctx context.Context, j *health.LeaderJudge,
 // sharesLeadersApplyBacklog reports whether a leader that has sent p must still apply earlier entries
 // before it may decide, and this node would have to as well.
 func (n *Node) sharesLeadersApplyBacklog(p *peerpb.Pong) bool {
-	return p.GetLogTimeUs() == 0 && n.fsm.lastAppliedIndex() < n.raft.Load().CommitIndex()
+	return p.GetLogTimeUs() == 0 && n.fsm.Index() < n.raft.Load().CommitIndex()
 }
 
 // canElectNewLeader reports whether this node could be part of a majority without its leader.

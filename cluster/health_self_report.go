@@ -50,7 +50,7 @@ func (n *Node) addHashAndHealthToPong(p *peerpb.Pong) {
 	p.Stuck = n.describeOwnStall()
 	p.WaitedUs, p.SyncUs = fsm.Micros(n.writeProgress.pendingDuration()), fsm.Micros(n.syncs.median())
 	if p.Stuck == "" {
-		n.fsm.withReadLock(func(m *fsm.Machine) {
+		n.fsm.Read(func(m *fsm.Machine) {
 			n.lastStateHash.Store(&stateHashAtIndex{m.Index(), m.StateHash()})
 			if n.checkIsEstablishedLeader() == nil {
 				p.LogTimeUs = int64(n.clock.EstimateNow(m.Now()))

@@ -73,7 +73,7 @@ func (n *Node) healthViewFromPongs(servers []raft.Server, pongs []*peerpb.Pong) 
 // transfer does anyway.
 func (n *Node) healthViewForTransfer() health.View {
 	v := n.healthView()
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		for i := range v.Members {
 			x := m.Node(v.Members[i].ID)
 			v.Members[i].Leaving = x.GetDraining() || x.GetWish() >= fsmpb.NodeWish_NODE_WISH_GONE
@@ -85,7 +85,7 @@ func (n *Node) healthViewForTransfer() health.View {
 func (n *Node) ownHealth() health.Member {
 	disk := n.facts.disk.Get()
 	return health.Member{
-		Responds: true, Halted: n.isHalted(), Index: n.fsm.lastAppliedIndex(), AvoidsLeading: n.cfg.AvoidLeading,
+		Responds: true, Halted: n.isHalted(), Index: n.fsm.Index(), AvoidsLeading: n.cfg.AvoidLeading,
 		FreeSpace: disk.freeSpace, AlmostNearlyFull: disk.almostNearlyFull, Full: disk.full,
 		LacksSnapshot: disk.lacksSnapshot, LogIndex: n.lastLogIndex(),
 		Sync: n.syncs.median(), Waited: n.writeProgress.pendingDuration(),

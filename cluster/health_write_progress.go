@@ -118,11 +118,11 @@ func (n *Node) watchWriteProgress(ctx context.Context) {
 	defer probes.Wait()
 	var judge health.LeaderJudge
 	failures := make(chan failedLeaderProbe, 2*stalledAfter/progressEvery)
-	index, quietSince, checked := n.fsm.lastAppliedIndex(), time.Now(), time.Now()
+	index, quietSince, checked := n.fsm.Index(), time.Now(), time.Now()
 	rejections := 0 // counted, not timed: a process that was paused has not been stuck
 
 	for !sleep.UntilBoundary(ctx, progressEvery) {
-		if now := n.fsm.lastAppliedIndex(); now != index {
+		if now := n.fsm.Index(); now != index {
 			index, quietSince, rejections = now, time.Now(), 0
 		}
 		n.writeProgress.markOpenProposalsPending()

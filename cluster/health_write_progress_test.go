@@ -18,7 +18,7 @@ func failedReadinessChecks(n *Node) []idem.Check {
 
 func TestAnIdleClusterIsHealthy(t *testing.T) {
 	withBlockableLogCluster(t, func(t *testing.T, c *blockableLogCluster) {
-		before := c.nodes[c.leader].fsm.lastAppliedIndex()
+		before := c.nodes[c.leader].fsm.Index()
 		for range 120 {
 			time.Sleep(time.Second)
 			for _, n := range c.nodes {
@@ -27,7 +27,7 @@ func TestAnIdleClusterIsHealthy(t *testing.T) {
 				}
 			}
 		}
-		if entries := c.nodes[c.leader].fsm.lastAppliedIndex() - before; entries < 6 || entries > 10 {
+		if entries := c.nodes[c.leader].fsm.Index() - before; entries < 6 || entries > 10 {
 			t.Errorf("%d entries in two idle minutes, want one in 15 s", entries)
 		}
 	})

@@ -113,7 +113,7 @@ func (n *Node) runKeyFilterRebuilds(ctx context.Context) {
 				err = n.verifyRecordsAgainstStateHash(ctx, f)
 			}
 			if err != nil {
-				n.fsm.haltOnce(n.store.States.Damaged(err))
+				n.fsm.HaltOnce(n.store.States.Damaged(err))
 				return
 			}
 		}
@@ -122,7 +122,7 @@ func (n *Node) runKeyFilterRebuilds(ctx context.Context) {
 }
 
 func (n *Node) isKeyFilterStale() (stale bool) {
-	n.fsm.withReadLock(func(m *fsm.Machine) { stale = m.FilterIsStale() })
+	n.fsm.Read(func(m *fsm.Machine) { stale = m.FilterIsStale() })
 	return stale
 }
 
@@ -221,7 +221,7 @@ func (n *Node) describeKeyFilterProgress(records int64) string {
 // waits only while callers have another node: a leader that serves them, and never waits.
 func (n *Node) whyWaitingForKeyFilter() string {
 	var records int64
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		if !m.HasFilter() {
 			records = m.RecordCount()
 		}

@@ -18,7 +18,7 @@ func (n *Node) Lineage() string {
 	if known {
 		return lineage
 	}
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		lineage = m.ClusterID()
 		if ancestors := strings.Fields(m.RestoredFrom()); len(ancestors) > 0 {
 			lineage = ancestors[len(ancestors)-1]

@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 )
@@ -11,7 +12,7 @@ func TestLineageStaysTheFirstClusterIDAcrossRestores(t *testing.T) {
 	t.Parallel()
 	m := fsm.New(fsm.NewMemory())
 	started := func() *Node {
-		n := &Node{cfg: Config{DataDir: "data"}, fsm: newRaftFSM(fsmOptions{})}
+		n := &Node{cfg: Config{DataDir: "data"}, fsm: apply.New(apply.Options{})}
 		n.fsm.Load(nil, m)
 		return n
 	}

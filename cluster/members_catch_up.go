@@ -37,7 +37,7 @@ func (p *peerMonitor) updateOwnCatchUpState(index uint64) {
 	if r == nil {
 		return
 	}
-	held := min(n.fsm.lastAppliedIndex(), r.LastIndex())
+	held := min(n.fsm.Index(), r.LastIndex())
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	target, took := n.catchUpTarget.Load(), time.Since(p.targetAt)

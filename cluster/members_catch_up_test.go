@@ -56,14 +56,14 @@ func testNotReadyUntilCaughtUp(t *testing.T) {
 			caughtUp = k.OK
 		}
 	}
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		if _, ok := m.Record("default", "away-000015"); ok || m.Index() >= n.catchUpTarget.Load() {
 			t.Error("the node has caught up although its log is blocked, so the test shows nothing")
 		}
 	})
 	if caughtUp {
 		t.Errorf("the node says that it has caught up at index %d, but the leader was at %d",
-			n.fsm.lastAppliedIndex(), n.catchUpTarget.Load())
+			n.fsm.Index(), n.catchUpTarget.Load())
 	}
 
 	g.open()
@@ -112,7 +112,7 @@ func TestStatusCountsANodeForQuorumOnlyOnceItHasTheLog(t *testing.T) {
 
 		s.net.slow.Store(far.id+":1", 200_000)
 		s.reopenStoppedNode(far)
-		s.waitUntil("the returning node has the leader's state", func() bool { return far.node.fsm.lastAppliedIndex() >= end })
+		s.waitUntil("the returning node has the leader's state", func() bool { return far.node.fsm.Index() >= end })
 		st := leader.node.Status(t.Context())
 		if x := st.Nodes[slices.Index(s.nodes, far)]; far.isReady() || !x.CatchingUp || x.Lag == 0 || st.Quorum.CanLose != 0 {
 			t.Errorf("with the state but not the log: ready %v, %+v, %+v; want it catching up and not counted",

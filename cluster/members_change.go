@@ -57,7 +57,7 @@ func (n *Node) reconcileMembership(ctx context.Context) {
 // new voter beside a dead one does not help.
 func (n *Node) takeNextMembershipStep(ctx context.Context) (did bool, err error) {
 	var nodes []*fsmpb.NodeState
-	n.fsm.withReadLock(func(m *fsm.Machine) { nodes = m.Nodes() })
+	n.fsm.Read(func(m *fsm.Machine) { nodes = m.Nodes() })
 	servers := n.raftServers()
 
 	for _, x := range nodes {
@@ -139,7 +139,7 @@ func (n *Node) addOrPromoteMember(ctx context.Context, x *fsmpb.NodeState, serve
 	if x.Wish != fsmpb.NodeWish_NODE_WISH_VOTER || s.Suffrage == raft.Voter {
 		return false, nil
 	}
-	pong, ok := n.peers.waitForPeerIndex(ctx, s, n.fsm.lastAppliedIndex())
+	pong, ok := n.peers.waitForPeerIndex(ctx, s, n.fsm.Index())
 	if !ok || pong.Joining || pong.Level < n.fsm.Level() {
 		return false, nil
 	}
@@ -192,7 +192,7 @@ func (n *Node) probeVotersForQuorum(ctx context.Context, servers []raft.Server) 
 		voters++
 		asked.Go(func() {
 			if string(s.ID) != n.cfg.NodeID {
-				if pong, ok := n.peers.waitForPeerIndex(ctx, s, n.fsm.lastAppliedIndex()); !ok || !pong.Votes() {
+				if pong, ok := n.peers.waitForPeerIndex(ctx, s, n.fsm.Index()); !ok || !pong.Votes() {
 					return
 				}
 			}
@@ -267,7 +267,7 @@ func (n *Node) serveJoin(ctx context.Context, from string, req *peerpb.Join) *pe
 		return transport.NewUnknownResultResponse("this node has not applied the entry yet")
 	}
 	in := &peerpb.Joined{}
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		in.ClusterId, in.Index, in.Level = m.ClusterID(), m.Node(from).GetJoined(), m.Level()
 	})
 	in.Members = identity.MembersToProto(n.members())

@@ -131,7 +131,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	var now fsm.Time
 	var level uint32
 	var census *fsm.Census
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		gauge("onced_applied_index", float64(m.Index()))
 		now, level = n.clock.EstimateNow(m.Now()), m.Level()
 		lag := 0.0
@@ -144,12 +144,12 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	})
 	for more := true; more; {
 		n.ReadAhead(census.ColdReads)
-		n.fsm.withReadLock(func(m *fsm.Machine) { more = census.Step(m) })
+		n.fsm.Read(func(m *fsm.Machine) { more = census.Step(m) })
 	}
 
 	for name, s := range census.Largest(fsm.NamespacesApart) {
 		var policy fsm.Policy
-		n.fsm.withReadLock(func(m *fsm.Machine) {
+		n.fsm.Read(func(m *fsm.Machine) {
 			if ns, ok := m.Namespace(name); ok {
 				policy = ns.Policy
 			}

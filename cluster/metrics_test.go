@@ -244,7 +244,7 @@ func TestQuotaRecordsHasKeptKeysOnlyWhileTheyCount(t *testing.T) {
 			reserveAndCommit(t, n, "settled-0001")
 			mustPropose(t, n, reserveCmd("running-0001"))
 			c.eventually("the settled key is kept", func() (err error) {
-				n.fsm.withReadLock(func(m *fsm.Machine) {
+				n.fsm.Read(func(m *fsm.Machine) {
 					census := fsm.NewCensus(fsm.Moment{Time: m.Now()})
 					if census.Step(m); census.Largest(1)["default"].Kept != 1 {
 						err = errors.New("it is not")

@@ -430,7 +430,7 @@ func TestFollowersLearnOfACommitSoonIfTheNextCallMakesNoEntry(t *testing.T) {
 
 			time.Sleep(regionsApart)
 			for _, n := range fc.nodes {
-				if got, want := n.fsm.lastAppliedIndex(), sent.outcomes[0].decision.Index; got < want {
+				if got, want := n.fsm.Index(), sent.outcomes[0].decision.Index; got < want {
 					t.Fatalf("a round trip after entry %d was committed, %s has applied %d", want, n.ID(), got)
 				}
 			}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/cluster/internal/clock"
 	"github.com/onced/onced/fsm"
 )
@@ -30,7 +31,7 @@ func TestAStrongReadGetsAnEntryEvenIfEveryCommandBesideItIsRefused(t *testing.T)
 				"a local read":     {[]*proposal{refused(), newProposal(t.Context(), nil)}, true},
 				"a forwarded read": {[]*proposal{forwarded}, true},
 			} {
-				before := leader.fsm.lastAppliedIndex()
+				before := leader.fsm.Index()
 				o := leader.appendBatchCheckingCredentials(t.Context(), c.batch).wait()
 				if o.fate != committed || o.decision.Results[0].Code == "" || (o.decision.Index > before) != c.entry || o.decision.Index < before {
 					t.Errorf("%s and %s at index %d: %+v, %v; want a refusal, and a new entry = %t", cause, name, before, o.decision, o.err, c.entry)
@@ -58,7 +59,7 @@ func TestAProposalWhoseCallerHasHungUpGetsIntoNoBatch(t *testing.T) {
 // Only this node's wall clock would set log time, however wrong it is.
 func TestALeaderMakesNoEntryWithoutATimestamp(t *testing.T) {
 	withNearFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-		n := &Node{fsm: newRaftFSM(fsmOptions{}), clock: clock.NewLog(time.Now, time.Now, nil), store: fc.nodes[fc.leader].store}
+		n := &Node{fsm: apply.New(apply.Options{}), clock: clock.NewLog(time.Now, time.Now, nil), store: fc.nodes[fc.leader].store}
 		n.clock.SetVoterCount(3)
 		n.raft.Store(fc.nodes[fc.leader].raft.Load())
 		if o := n.stampAndAppendEntry(t.Context(), &fsm.Entry{}).wait(); o.fate != rejected || !errors.Is(o.err, errNoClock) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -56,7 +57,7 @@ func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposa
 	if p := req.GetPropose(); p != nil {
 		p.Run = n.net.PeerRunID(addr)
 	}
-	known := n.fsm.lastAppliedIndex()
+	known := n.fsm.Index()
 	resp, err := n.net.Call(ctx, addr, req)
 	if err != nil {
 		fate := indeterminate
@@ -149,7 +150,7 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 		}
 	}
 
-	if d := n.prefetchAndReplayResponses(cmds, maxDecisionBytes); d != nil && !req.Fence &&
+	if d := n.prefetchAndReplayResponses(cmds, apply.MaxDecisionBytes); d != nil && !req.Fence &&
 		!n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, forwardedBases: req.Bases}) {
 		n.localResponses.Add(uint64(len(cmds)))
 		return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: decisionToProto(d)}}
@@ -188,7 +189,7 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 	return resp
 }
 
-// decisionToProto converts a decision. Responses beyond maxDecisionBytes are left
+// decisionToProto converts a decision. Responses beyond apply.MaxDecisionBytes are left
 // out, because a list of replays can be larger than any message. So are those for which
 // the rest of the records leaves no space.
 func decisionToProto(d *fsm.Decision) *peerpb.Decision {
@@ -199,7 +200,7 @@ func decisionToProto(d *fsm.Decision) *peerpb.Decision {
 			available -= int(fsm.Size(r.Record)-r.Record.ResponseSize) + len(r.Detail) // more than they take
 		}
 	}
-	bytes, available := 0, min(available, maxDecisionBytes)
+	bytes, available := 0, min(available, apply.MaxDecisionBytes)
 	for i := range d.Results {
 		r := d.Results[i].Proto()
 		if rec := r.GetRecord(); rec != nil {
@@ -233,7 +234,7 @@ func (n *Node) fillOmittedResponsesLocally(ctx context.Context, o proposalOutcom
 		whole := n.waitForApplied(ctx, d.Index)
 		if whole {
 			n.ReadAhead(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReadsOfRecord(r.Record.Namespace, r.Record.Key) })
-			n.fsm.withReadLock(func(m *fsm.Machine) { r.Record, whole = m.WithResponse(r.Record) })
+			n.fsm.Read(func(m *fsm.Machine) { r.Record, whole = m.WithResponse(r.Record) })
 		}
 		if !whole {
 			return proposalOutcome{fate: indeterminate, err: errors.New("the leader's response was too large to send in full")}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
@@ -27,9 +28,9 @@ func (n *Node) reserveAfterInFlightAttempt(
 	var last *fsm.Decision // the last decision of the log, which said that the key is in flight
 	for {
 		var lease time.Duration // time until the lease of the other claim ends; 0: do not park
-		var waiter *inFlightKeyWaiter
+		var waiter *apply.KeyWaiter
 		if key != "" {
-			waiter = n.fsm.KeyWaiters().register(c.Namespace, key)
+			waiter = n.fsm.KeyWaiters().Register(c.Namespace, key)
 			lease = n.remainingLeaseOfOtherHolder(c, key)
 		}
 		if n.isDraining() {
@@ -38,7 +39,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 
 		if lease == 0 || !time.Now().Before(until) {
 			if waiter != nil {
-				n.fsm.KeyWaiters().unregister(waiter)
+				n.fsm.KeyWaiters().Unregister(waiter)
 			}
 			d, err := n.replayResponseOrPropose(ctx, basis, c)
 			if err != nil || d.Results[0].Code != idem.CodeInFlight || !time.Now().Before(until) {
@@ -62,7 +63,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 		}
 		t.Stop()
 		parked += time.Since(began)
-		n.fsm.KeyWaiters().unregister(waiter)
+		n.fsm.KeyWaiters().Unregister(waiter)
 		if ctx.Err() != nil || n.ctx.Err() != nil {
 			return nil, newUnavailableError(rejected, errClosing)
 		}
@@ -91,7 +92,7 @@ func (n *Node) replayResponseOrPropose(ctx context.Context, basis fsm.Basis, c *
 // node's memory shows that another attempt holds the key for the same request.
 // Otherwise it returns the pause before a redrive, or 0.
 func (n *Node) remainingLeaseOfOtherHolder(c *fsm.Command, key string) (lease time.Duration) {
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		r, ok := m.Record(c.Namespace, key)
 		now := n.leases.Read()
 		switch {

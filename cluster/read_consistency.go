@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/fsm"
 )
 
@@ -25,7 +26,7 @@ func (n *Node) Read(
 		defer cancel()
 	}
 	if n.isHalted() {
-		return 0, 0, newUnavailableError(rejected, errHalted)
+		return 0, 0, newUnavailableError(rejected, apply.ErrHalted)
 	}
 
 	want := o.MinIndex
@@ -40,7 +41,7 @@ func (n *Node) Read(
 		return 0, 0, newUnavailableError(rejected, errors.New("this node has not applied the wanted index yet"))
 	}
 
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		index = m.Index()
 		if o.Strong {
 			at = max(at, m.Now())
@@ -59,7 +60,7 @@ func (n *Node) Read(
 // View returns a frozen view of the state, as of the last entry that this node has
 // applied. Use it for reads that Apply cannot wait for. It needs no lock, and only
 // one goroutine may use it.
-func (n *Node) View() *fsm.View { return n.fsm.frozenView() }
+func (n *Node) View() *fsm.View { return n.fsm.View() }
 
 // commitReadBarrier returns the index and log time of an entry that a linearizable read must
 // wait for. All strong reads that wait when the entry is made share it.

@@ -146,6 +146,6 @@ func (n *Node) proposeReplayCounts(ctx context.Context, limit int) {
 // lastReplayCountBatchNumber returns the number of the last batch that this node's state
 // machine has applied.
 func (n *Node) lastReplayCountBatchNumber() (seq uint64) {
-	n.fsm.withReadLock(func(m *fsm.Machine) { seq = m.ReplaySequence(n.cfg.NodeID) })
+	n.fsm.Read(func(m *fsm.Machine) { seq = m.ReplaySequence(n.cfg.NodeID) })
 	return seq
 }

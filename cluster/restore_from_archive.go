@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -88,7 +89,7 @@ func rebuildStateFromArchive(ctx context.Context, s *storage.Store, job *restore
 // archiveRestoreTarget implements restore.Replica. It applies entries by the same code as a running node.
 type archiveRestoreTarget struct {
 	states  *storage.States
-	fsm     *raftFSM
+	fsm     *apply.State
 	machine *fsm.Machine // of fsm
 	halt    *HaltError
 }
@@ -105,7 +106,7 @@ func (r *archiveRestoreTarget) Install(
 		return nil, err
 	}
 	r.machine, r.halt = m, nil
-	r.fsm = newRaftFSM(fsmOptions{
+	r.fsm = apply.New(apply.Options{
 		Halt:       func(e *HaltError) { r.halt = e },
 		Recovering: true, // the restore itself handles a state hash that differs
 	})

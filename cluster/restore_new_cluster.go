@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/raftlogger"
 	"github.com/onced/onced/cluster/storage"
@@ -211,7 +212,7 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 			return err
 		}
 		var halt *HaltError
-		machine := newRaftFSM(fsmOptions{Halt: func(e *HaltError) { halt = e }, Recovering: true})
+		machine := apply.New(apply.Options{Halt: func(e *HaltError) { halt = e }, Recovering: true})
 		machine.Load(s.States, m)
 
 		var members raft.Configuration

@@ -28,14 +28,14 @@ type rollbackCheckerNode interface {
 // rollbackCheckerNodeAdapter implements rollbackCheckerNode.
 type rollbackCheckerNodeAdapter struct{ *Node }
 
-func (n rollbackCheckerNodeAdapter) haltWith(why *HaltError) { n.fsm.haltOnce(why) }
+func (n rollbackCheckerNodeAdapter) haltWith(why *HaltError) { n.fsm.HaltOnce(why) }
 func (n rollbackCheckerNodeAdapter) raftStarted() bool       { return n.raft.Load() != nil }
 func (n rollbackCheckerNodeAdapter) isCaughtUpWithLeader() bool {
 	return n.Leader() != "" && n.caughtUp.Load()
 }
-func (n rollbackCheckerNodeAdapter) appliedIndex() uint64 { return n.fsm.lastAppliedIndex() }
+func (n rollbackCheckerNodeAdapter) appliedIndex() uint64 { return n.fsm.Index() }
 func (n rollbackCheckerNodeAdapter) logTime() (fsm.Time, bool) {
-	return n.clock.EstimateIfAnchored(n.fsm.lastAppliedTime().Time)
+	return n.clock.EstimateIfAnchored(n.fsm.Moment().Time)
 }
 func (n rollbackCheckerNodeAdapter) network() *transport.Network { return n.net }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/cluster/internal/clock"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -311,8 +312,8 @@ func TestTheTimeOfTheLastEntryIsReadFromTheLog(t *testing.T) {
 	withRebootSim(t, 3, func(t *testing.T, s *rebootSim) {
 		s.payOrders()
 		n := s.awaitLeader().node
-		applied := n.fsm.lastAppliedTime().Time
-		unflushed := &Node{fsm: newRaftFSM(fsmOptions{}), store: n.store}
+		applied := n.fsm.Moment().Time
+		unflushed := &Node{fsm: apply.New(apply.Options{}), store: n.store}
 		if got := unflushed.lastEntryTime(); got < applied || got > applied.Add(time.Second) { // an entry may be under way
 			t.Errorf("with an empty state, the data ends at %v, want about %v", got.Std(), applied.Std())
 		}

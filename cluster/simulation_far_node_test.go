@@ -32,7 +32,7 @@ func (s *simCluster) checkNodesKeepUpWithOneFarAway() {
 	s.waitUntil("a near node leads", func() bool { return s.awaitLeader() != far })
 
 	leader := s.awaitLeader().node
-	began, first := time.Now(), leader.fsm.lastAppliedIndex()
+	began, first := time.Now(), leader.fsm.Index()
 	var checks sync.WaitGroup
 	for _, x := range s.nodes {
 		checks.Go(func() {
@@ -43,7 +43,7 @@ func (s *simCluster) checkNodesKeepUpWithOneFarAway() {
 	}
 	checks.Wait()
 
-	inOneRoundTrip := float64(leader.fsm.lastAppliedIndex()-first) * roundTrip.Seconds() / time.Since(began).Seconds()
+	inOneRoundTrip := float64(leader.fsm.Index()-first) * roundTrip.Seconds() / time.Since(began).Seconds()
 	if inOneRoundTrip > float64(raft.DefaultConfig().MaxAppendEntries) {
 		s.keptUp++
 	}

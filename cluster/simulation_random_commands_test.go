@@ -38,7 +38,7 @@ func (r *randomCommandSender) proposeRandomBatch(ctx context.Context) {
 		return
 	}
 	cmds := make([]*fsm.Command, 1+r.random.Intn(8))
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		for i := range cmds {
 			cmds[i] = r.commands.Command(m)
 		}

@@ -83,7 +83,7 @@ func (n *Node) Ready() []idem.Check {
 	checks = append(checks, check(readyCheckFilter, filterWait == "", filterWait))
 
 	drained := false
-	n.fsm.withReadLock(func(m *fsm.Machine) { drained = m.Node(n.cfg.NodeID).GetDraining() })
+	n.fsm.Read(func(m *fsm.Machine) { drained = m.Node(n.cfg.NodeID).GetDraining() })
 	switch {
 	case n.isDraining():
 		checks = slices.Insert(checks, 0, check(readyCheckStaying, false, "the node is about to stop: ask another"))
@@ -116,7 +116,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 	servers := n.raftServers()
 	st := idem.ClusterStatus{Nodes: make([]idem.NodeStatus, len(servers))}
 	known := map[string]*fsmpb.NodeState{}
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		st.ClusterID = m.ClusterID()
 		for _, x := range m.Nodes() {
 			known[x.Node.Id] = x
@@ -267,7 +267,7 @@ func (n *Node) ownNodeInfo() *fsmpb.Node {
 // isOwnInfoInLog reports whether the log has this node's current info.
 func (n *Node) isOwnInfoInLog() (ok bool) {
 	want := n.ownNodeInfo()
-	n.fsm.withReadLock(func(m *fsm.Machine) {
+	n.fsm.Read(func(m *fsm.Machine) {
 		x := m.Node(want.Id).GetNode()
 		ok = x.GetInstance() == want.Instance && x.GetHttpAddress() == want.HttpAddress &&
 			x.GetPeerAddress() == want.PeerAddress && x.GetVersion() == want.Version
@@ -330,7 +330,7 @@ func (n *Node) syncIdentityFromState(ctx context.Context) {
 
 		var clusterID, former string
 		var nodes []*fsmpb.NodeState
-		n.fsm.withReadLock(func(m *fsm.Machine) { clusterID, former, nodes = m.ClusterID(), m.RestoredFrom(), m.Nodes() })
+		n.fsm.Read(func(m *fsm.Machine) { clusterID, former, nodes = m.ClusterID(), m.RestoredFrom(), m.Nodes() })
 		if clusterID == "" {
 			continue
 		}

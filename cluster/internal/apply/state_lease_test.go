@@ -1,4 +1,4 @@
-package cluster
+package apply
 
 import (
 	"fmt"
@@ -34,7 +34,7 @@ type leaseSimulation struct {
 // restartNode restarts node i on its log.
 func (s *leaseSimulation) restartNode(i int) {
 	n, began := s.nodes[i], s.walls.now
-	n.raftFSM = newRaftFSM(fsmOptions{Halt: func(e *storage.HaltError) { s.t.Fatalf("the state machine halted: %v", e) }})
+	n.State = New(Options{Halt: func(e *storage.HaltError) { s.t.Fatalf("the state machine halted: %v", e) }})
 	n.applied, n.pausedUntil = 0, time.Time{}
 	n.opts.Leases = clock.NewLease(func() time.Time {
 		return began.Add(time.Duration(float64(s.walls.now.Sub(began)) * n.rate))
@@ -56,7 +56,7 @@ func (s *leaseSimulation) applyLogOnUnpausedNodes() {
 // later.
 func (s *leaseSimulation) propose(i int, e *fsm.Entry) []fsm.Result {
 	n := s.nodes[i]
-	stamp, _, ok := s.walls.clocks[i].NextTimestamp(n.lastAppliedTime().Time)
+	stamp, _, ok := s.walls.clocks[i].NextTimestamp(n.Moment().Time)
 	if !ok {
 		s.t.Fatal("no stamp although all wall clocks are known")
 	}
@@ -72,7 +72,7 @@ func (s *leaseSimulation) propose(i int, e *fsm.Entry) []fsm.Result {
 		n.Apply(s.log[n.applied])
 	}
 	n.applied++
-	return n.Apply(s.log[n.applied-1]).(applyResult).results
+	return n.Apply(s.log[n.applied-1]).(Result).Results
 }
 
 func (s *leaseSimulation) advanceTime(d time.Duration) { s.walls.now = s.walls.now.Add(d) }
@@ -129,7 +129,7 @@ func (s *leaseSimulation) grantAndCheckLeases(leader int) {
 
 // leaseSimNode is one node. Its monotonic clock runs a little too fast or too slow.
 type leaseSimNode struct {
-	*raftFSM
+	*State
 	rate        float64
 	applied     int // the number of applied log entries
 	pausedUntil time.Time
@@ -220,9 +220,9 @@ func TestNoLeaseEndsEarly(t *testing.T) {
 func TestLeaseTimeContinuesFromAnInstalledSnapshot(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(0, 0)
-	a := newRaftFSM(fsmOptions{Halt: func(e *storage.HaltError) { t.Errorf("the state machine halted: %v", e) }})
+	a := New(Options{Halt: func(e *storage.HaltError) { t.Errorf("the state machine halted: %v", e) }})
 	a.opts.Leases = clock.NewLease(func() time.Time { return now })
-	installed := newRaftFSM(fsmOptions{}).machine
+	installed := New(Options{}).machine
 	installed.Apply(1, &fsm.Entry{TimeUs: 1, LeaseTimeUs: fsm.Micros(time.Minute)})
 
 	now = now.Add(time.Hour)
@@ -274,13 +274,13 @@ func newFakeClusterClocks(offsets ...time.Duration) *fakeClusterClocks {
 // time: in between, a node whose clock was behind may have led.
 func TestLeaseTimeOfAnotherTermIsIgnored(t *testing.T) {
 	t.Parallel()
-	a := newRaftFSM(fsmOptions{Halt: func(e *storage.HaltError) { t.Errorf("the state machine halted: %v", e) }})
+	a := New(Options{Halt: func(e *storage.HaltError) { t.Errorf("the state machine halted: %v", e) }})
 	apply := func(index, madeIn, term uint64, lease time.Duration) fsm.LeaseTime {
 		data, err := fsm.EncodeEntry(&fsm.Entry{TimeUs: 1, LeaseTimeUs: fsm.Micros(lease), LeaseTerm: madeIn})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return a.Apply(&raft.Log{Index: index, Term: term, Data: data}).(applyResult).at.Lease
+		return a.Apply(&raft.Log{Index: index, Term: term, Data: data}).(Result).At.Lease
 	}
 	if got := apply(1, 2, 2, time.Second); got != 1_000_000 {
 		t.Fatalf("lease time after an entry of the same term = %d, want the entry's 1000000", got)

@@ -1,4 +1,4 @@
-package cluster
+package apply
 
 import (
 	"cmp"
@@ -20,11 +20,11 @@ import (
 	"github.com/onced/onced/internal/events"
 )
 
-// errHalted is the response to every entry and snapshot once the node has halted.
-var errHalted = errors.New("the node has halted")
+// ErrHalted is the response to every entry and snapshot once the node has halted.
+var ErrHalted = errors.New("the node has halted")
 
-// fsmOptions configures a raftFSM. Only Halt is required.
-type fsmOptions struct {
+// Options configures a raftFSM. Only Halt is required.
+type Options struct {
 	Closing    <-chan struct{} // closed when the node stops
 	KnownLevel uint32          // the highest feature level of this version; 0: fsm.Level
 	Recovering bool            // a state hash that differs does not halt: no leader is left to follow
@@ -40,7 +40,7 @@ type fsmOptions struct {
 	OnLevel   func(level uint32)            // called when the level has changed; the next entry waits until it returns
 }
 
-func (o fsmOptions) withDefaults() fsmOptions {
+func (o Options) withDefaults() Options {
 	o.KnownLevel = cmp.Or(o.KnownLevel, fsm.Level)
 	if o.Leases == nil {
 		o.Leases = clock.NewLease(time.Now)
@@ -63,10 +63,10 @@ func (o fsmOptions) withDefaults() fsmOptions {
 	return o
 }
 
-// raftFSM adapts the state machine to raft. It applies entries on raft's goroutine,
+// State adapts the state machine to raft. It applies entries on raft's goroutine,
 // and wakes those who wait for a key or an index.
-type raftFSM struct {
-	opts fsmOptions
+type State struct {
+	opts Options
 
 	sweepDurations, otherDurations prometheus.Observer // how long entries take, with and without a sweep; nil: metrics are off
 
@@ -88,24 +88,24 @@ type raftFSM struct {
 
 	load    writeLoadMeter
 	events  *events.Log
-	waiters *inFlightKeyWaiters
+	waiters *KeyWaiters
 	applied *appliedIndexWaiter
 }
 
 var (
-	_ raft.FSM                = (*raftFSM)(nil)
-	_ raft.ConfigurationStore = (*raftFSM)(nil)
+	_ raft.FSM                = (*State)(nil)
+	_ raft.ConfigurationStore = (*State)(nil)
 )
 
-// newRaftFSM returns an empty state in memory, which serves until Load.
-func newRaftFSM(o fsmOptions) *raftFSM {
+// New returns an empty state in memory, which serves until Load.
+func New(o Options) *State {
 	s := &storage.States{}
 	m, _ := s.Open(0)
-	a := &raftFSM{
+	a := &State{
 		opts:    o.withDefaults(),
 		machine: m, states: s,
 		events:  events.New(),
-		waiters: newInFlightKeyWaiters(),
+		waiters: newKeyWaiters(),
 		applied: newAppliedIndexWaiter(),
 	}
 	a.level.Store(1)
@@ -113,33 +113,33 @@ func newRaftFSM(o fsmOptions) *raftFSM {
 }
 
 // Load switches to m, whose state is kept in states. Call it before the first entry.
-func (rf *raftFSM) Load(states *storage.States, m *fsm.Machine) {
+func (rf *State) Load(states *storage.States, m *fsm.Machine) {
 	rf.states = states
 	rf.replaceStateMachine(m)
 }
 
 // ObserveDurations reports how long entries take, with and without a sweep. Call it before the first entry.
-func (rf *raftFSM) ObserveDurations(sweep, other prometheus.Observer) {
+func (rf *State) ObserveDurations(sweep, other prometheus.Observer) {
 	rf.sweepDurations, rf.otherDurations = sweep, other
 }
 
-// applyResult is the response of an entry's future.
-type applyResult struct {
-	term    uint64 // in which the log holds the entry
-	at      fsm.Moment
-	results []fsm.Result
+// Result is the response of an entry's future.
+type Result struct {
+	Term    uint64 // in which the log holds the entry
+	At      fsm.Moment
+	Results []fsm.Result
 }
 
 // Apply applies one entry. A damaged or unknown entry halts the node: it is never
 // skipped, and nothing after it is applied.
-func (rf *raftFSM) Apply(l *raft.Log) any {
+func (rf *State) Apply(l *raft.Log) any {
 	if rf.halted.Load() {
-		return errHalted
+		return ErrHalted
 	}
 	e, unreadable := rf.decodeEntry(l)
 	if unreadable != nil {
-		rf.haltOnce(unreadable)
-		return errHalted
+		rf.HaltOnce(unreadable)
+		return ErrHalted
 	}
 
 	began := time.Now()
@@ -152,10 +152,10 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 	if l.Index <= rf.machine.Index() {
 		rf.mu.Unlock()
 		rf.applied.advanceAndWakeWaiters(l.Index)
-		return applyResult{}
+		return Result{}
 	}
 
-	results := rf.machine.ApplyWithin(l.Index, e, maxDecisionBytes)
+	results := rf.machine.ApplyWithin(l.Index, e, MaxDecisionBytes)
 	rf.appliedIndex.Store(l.Index)
 	now := rf.machine.Moment()
 	at, ours, theirs, diverged := rf.machine.Diverged()
@@ -165,16 +165,16 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 	rf.encryptionKey.Store(rf.machine.CurrentEncryptionKey())
 	rf.mu.Unlock()
 
-	rf.withReadLock(func(m *fsm.Machine) { rf.events.Applied(m, l.Index, e, results) })
+	rf.Read(func(m *fsm.Machine) { rf.events.Applied(m, l.Index, e, results) })
 	rf.recordApplyDuration(e, results, time.Since(began))
 	rf.setFeatureLevel(level)
 	if rf.opts.OnApplied != nil {
 		rf.opts.OnApplied(l.Index, hash)
 	}
 	if diverged && !rf.opts.Recovering {
-		rf.haltOnce(storage.Haltf("the state of this node differs from the leader's at index %d "+
+		rf.HaltOnce(storage.Haltf("the state of this node differs from the leader's at index %d "+
 			"(%016x, the leader has %016x): %s", at, ours, theirs, storage.SeeDamaged))
-		return errHalted
+		return ErrHalted
 	}
 
 	rf.opts.Leases.AnchorAtAppliedEntry(l.Term, now.Lease)
@@ -195,11 +195,11 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 	}
 
 	rf.applied.advanceAndWakeWaiters(l.Index)
-	return applyResult{l.Term, now, results}
+	return Result{l.Term, now, results}
 }
 
 // decodeEntry reads an entry, or returns why this version must halt.
-func (rf *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *storage.HaltError) {
+func (rf *State) decodeEntry(l *raft.Log) (*fsm.Entry, *storage.HaltError) {
 	e, err := rf.decoder.Decode(l.Data)
 	switch {
 	case errors.Is(err, fsm.ErrUnknownFormat):
@@ -217,7 +217,7 @@ func (rf *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *storage.HaltError) {
 	return e, nil
 }
 
-func (rf *raftFSM) setFeatureLevel(level uint32) {
+func (rf *State) setFeatureLevel(level uint32) {
 	if rf.level.Load() != level {
 		rf.opts.OnLevel(level)
 		rf.level.Store(level)
@@ -226,7 +226,7 @@ func (rf *raftFSM) setFeatureLevel(level uint32) {
 
 // recordApplyDuration measures how long an entry took, and how long its sweep took for each
 // record. Removing a record costs about as much as deciding another command.
-func (rf *raftFSM) recordApplyDuration(e *fsm.Entry, results []fsm.Result, took time.Duration) {
+func (rf *State) recordApplyDuration(e *fsm.Entry, results []fsm.Result, took time.Duration) {
 	h := rf.otherDurations
 	if i := slices.IndexFunc(e.Commands, func(c *fsm.Command) bool { return c.GetOp() == fsmpb.Op_OP_SWEEP }); i >= 0 {
 		h = rf.sweepDurations
@@ -241,7 +241,7 @@ func (rf *raftFSM) recordApplyDuration(e *fsm.Entry, results []fsm.Result, took 
 // right after a membership change fails, because the state machine never sees raft's own
 // entries. The machine takes the index of the change, because a start refuses a state
 // that is older than its snapshot.
-func (rf *raftFSM) StoreConfiguration(index uint64, c raft.Configuration) {
+func (rf *State) StoreConfiguration(index uint64, c raft.Configuration) {
 	rf.mu.Lock()
 	if index > rf.machine.Index() && !rf.halted.Load() {
 		rf.machine.Apply(index, &fsm.Entry{})
@@ -252,27 +252,27 @@ func (rf *raftFSM) StoreConfiguration(index uint64, c raft.Configuration) {
 }
 
 // Snapshot implements raft.FSM. The state is already in the engine.
-func (rf *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
+func (rf *State) Snapshot() (raft.FSMSnapshot, error) {
 	if rf.halted.Load() {
-		return nil, errHalted
+		return nil, ErrHalted
 	}
 	return rf.states.Snapshot(), nil
 }
 
 // Restore replaces the state machine by the one in r, completely or not at all.
-func (rf *raftFSM) Restore(r io.ReadCloser) error {
+func (rf *State) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	if rf.halted.Load() {
-		return errHalted
+		return ErrHalted
 	}
 	err := rf.states.Install(r, rf.replaceStateMachine)
 	if err != nil {
 		return fmt.Errorf("snapshot refused: %w", err)
 	}
 	if halt := rf.opts.OnInstall(); halt != nil {
-		rf.haltOnce(halt)
+		rf.HaltOnce(halt)
 		<-rf.opts.Closing // raft must not go on with this log
-		return errHalted
+		return ErrHalted
 	}
 	rf.opts.OnMember()
 	rf.waiters.wakeAll()
@@ -280,7 +280,7 @@ func (rf *raftFSM) Restore(r io.ReadCloser) error {
 }
 
 // replaceStateMachine switches to another state machine.
-func (rf *raftFSM) replaceStateMachine(m *fsm.Machine) {
+func (rf *State) replaceStateMachine(m *fsm.Machine) {
 	rf.mu.Lock()
 	rf.machine = m
 	rf.appliedIndex.Store(m.Index())
@@ -294,16 +294,16 @@ func (rf *raftFSM) replaceStateMachine(m *fsm.Machine) {
 	rf.applied.advanceAndWakeWaiters(m.Index())
 }
 
-// frozenView returns a frozen view of the state, for long reads that Apply cannot wait
+// View returns a frozen view of the state, for long reads that Apply cannot wait
 // for.
-func (rf *raftFSM) frozenView() *fsm.View {
+func (rf *State) View() *fsm.View {
 	rf.mu.Lock()
 	defer rf.mu.Unlock()
 	return rf.machine.View()
 }
 
-// withReadLock runs f under the read lock. Calls must not be nested: a writer that waits in between deadlocks them.
-func (rf *raftFSM) withReadLock(f func(m *fsm.Machine)) {
+// Read runs f under the read lock. Calls must not be nested: a writer that waits in between deadlocks them.
+func (rf *State) Read(f func(m *fsm.Machine)) {
 	rf.mu.RLock()
 	defer rf.mu.RUnlock()
 	f(rf.machine)
@@ -311,68 +311,68 @@ func (rf *raftFSM) withReadLock(f func(m *fsm.Machine)) {
 
 // Update runs f under the write lock. Only entries may change what replicas must agree on, so this is
 // for what a node keeps beside that, such as the key filter.
-func (rf *raftFSM) Update(f func(m *fsm.Machine)) {
+func (rf *State) Update(f func(m *fsm.Machine)) {
 	rf.mu.Lock()
 	defer rf.mu.Unlock()
 	f(rf.machine)
 }
 
-// lastAppliedTime returns the log time and the lease time of the last entry. It takes the read lock.
-func (rf *raftFSM) lastAppliedTime() (t fsm.Moment) {
-	rf.withReadLock(func(m *fsm.Machine) { t = m.Moment() })
+// Moment returns the log time and the lease time of the last entry. It takes the read lock.
+func (rf *State) Moment() (t fsm.Moment) {
+	rf.Read(func(m *fsm.Machine) { t = m.Moment() })
 	return t
 }
 
 // MarkHalted makes the state refuse all further entries, for a node that has halted by itself.
-func (rf *raftFSM) MarkHalted() { rf.halted.Store(true) }
+func (rf *State) MarkHalted() { rf.halted.Store(true) }
 
-// haltOnce is MarkHalted, and calls fsmOptions.Halt unless the node has halted before.
-func (rf *raftFSM) haltOnce(e *storage.HaltError) {
+// HaltOnce is MarkHalted, and calls Options.Halt unless the node has halted before.
+func (rf *State) HaltOnce(e *storage.HaltError) {
 	if !rf.halted.Swap(true) {
 		rf.opts.Halt(e)
 	}
 }
 
-// lastAppliedIndex returns the machine's index without its lock, so that callers may hold that
+// Index returns the machine's index without its lock, so that callers may hold that
 // lock. Taking a read lock twice deadlocks if a writer waits in between.
-func (rf *raftFSM) lastAppliedIndex() uint64 { return rf.appliedIndex.Load() }
+func (rf *State) Index() uint64 { return rf.appliedIndex.Load() }
 
 // WaitIndex returns true once index is applied, or false if done is closed first.
-func (rf *raftFSM) WaitIndex(done <-chan struct{}, index uint64) bool {
+func (rf *State) WaitIndex(done <-chan struct{}, index uint64) bool {
 	return rf.applied.wait(done, index)
 }
 
 // The methods below do not take the state's lock either.
 
 // Level returns the active feature level, which is never 0.
-func (rf *raftFSM) Level() uint32 { return rf.level.Load() }
+func (rf *State) Level() uint32 { return rf.level.Load() }
 
 // Credentials returns the credentials as of the last applied entry.
-func (rf *raftFSM) Credentials() *fsm.Credentials { return rf.credentials.Load() }
+func (rf *State) Credentials() *fsm.Credentials { return rf.credentials.Load() }
 
 // Generation returns a number that rises with each restore or recovery.
-func (rf *raftFSM) Generation() uint64 { return rf.generation.Load() }
+func (rf *State) Generation() uint64 { return rf.generation.Load() }
 
 // EncryptionKey returns the id of the current encryption key, or 0.
-func (rf *raftFSM) EncryptionKey() uint64 { return rf.encryptionKey.Load() }
+func (rf *State) EncryptionKey() uint64 { return rf.encryptionKey.Load() }
 
 // SweepTimePerRecord returns the time that the last sweep took for each record.
-func (rf *raftFSM) SweepTimePerRecord() time.Duration {
+func (rf *State) SweepTimePerRecord() time.Duration {
 	return time.Duration(rf.sweepTimePerRecord.Load())
 }
 
 // Busy reports whether callers change so many records that other work must leave them time.
-func (rf *raftFSM) Busy() bool { return rf.load.isWriteRateHigh(time.Now()) }
+func (rf *State) Busy() bool { return rf.load.isWriteRateHigh(time.Now()) }
 
 // Events returns the log of recent events, to which each entry adds its own.
-func (rf *raftFSM) Events() *events.Log { return rf.events }
+func (rf *State) Events() *events.Log { return rf.events }
 
 // KeyWaiters returns the calls that wait for an entry to change a key.
-func (rf *raftFSM) KeyWaiters() *inFlightKeyWaiters { return rf.waiters }
+func (rf *State) KeyWaiters() *KeyWaiters { return rf.waiters }
 
-// maxDecisionBytes limits the responses that an entry reads, and those in a reply between
+// MaxDecisionBytes limits the responses that an entry reads, and those in a reply between
 // nodes; the rest are left out.
-const maxDecisionBytes = 4 << 20
+const MaxDecisionBytes = 4 << 20
 
 // newUnsupportedEntryHalt returns the halt for an entry that this version cannot read or apply.
 func newUnsupportedEntryHalt(index uint64, why error) *storage.HaltError {

@@ -1,28 +1,28 @@
-package cluster
+package apply
 
 import (
 	"sync"
 	"sync/atomic"
 )
 
-// inFlightKeyWaiters holds the calls that are parked on keys of this node. The apply loop
+// KeyWaiters holds the calls that are parked on keys of this node. The apply loop
 // wakes them. A call must register before it reads the key, so that it misses no
 // change.
-type inFlightKeyWaiters struct {
+type KeyWaiters struct {
 	parked atomic.Int64
 
 	mu   sync.Mutex
-	keys map[namespacedIdempotencyKey]map[*inFlightKeyWaiter]struct{}
+	keys map[namespacedIdempotencyKey]map[*KeyWaiter]struct{}
 }
 
-// register registers a call on a key until unregister is called.
-func (w *inFlightKeyWaiters) register(namespace, key string) *inFlightKeyWaiter {
-	p := &inFlightKeyWaiter{make(chan struct{}, 1), namespacedIdempotencyKey{namespace, key}}
+// Register registers a call on a key until unregister is called.
+func (w *KeyWaiters) Register(namespace, key string) *KeyWaiter {
+	p := &KeyWaiter{make(chan struct{}, 1), namespacedIdempotencyKey{namespace, key}}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	set := w.keys[p.key]
 	if set == nil {
-		set = map[*inFlightKeyWaiter]struct{}{}
+		set = map[*KeyWaiter]struct{}{}
 		w.keys[p.key] = set
 	}
 	set[p] = struct{}{}
@@ -30,8 +30,8 @@ func (w *inFlightKeyWaiters) register(namespace, key string) *inFlightKeyWaiter 
 	return p
 }
 
-// unregister ends what Register began.
-func (w *inFlightKeyWaiters) unregister(p *inFlightKeyWaiter) {
+// Unregister ends what Register began.
+func (w *KeyWaiters) Unregister(p *KeyWaiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	set := w.keys[p.key]
@@ -43,10 +43,10 @@ func (w *inFlightKeyWaiters) unregister(p *inFlightKeyWaiter) {
 }
 
 // Parked returns the number of parked calls.
-func (w *inFlightKeyWaiters) Parked() int64 { return w.parked.Load() }
+func (w *KeyWaiters) Parked() int64 { return w.parked.Load() }
 
 // wake wakes every call that is parked on a key.
-func (w *inFlightKeyWaiters) wake(namespace, key string) {
+func (w *KeyWaiters) wake(namespace, key string) {
 	if w.parked.Load() == 0 {
 		return
 	}
@@ -58,7 +58,7 @@ func (w *inFlightKeyWaiters) wake(namespace, key string) {
 }
 
 // wakeAll wakes every parked call, because the whole state was replaced.
-func (w *inFlightKeyWaiters) wakeAll() {
+func (w *KeyWaiters) wakeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, set := range w.keys {
@@ -70,21 +70,21 @@ func (w *inFlightKeyWaiters) wakeAll() {
 
 type namespacedIdempotencyKey struct{ namespace, key string }
 
-// inFlightKeyWaiter is one parked call. C holds at most one value.
-type inFlightKeyWaiter struct {
+// KeyWaiter is one parked call. C holds at most one value.
+type KeyWaiter struct {
 	C   chan struct{}
 	key namespacedIdempotencyKey
 }
 
-func (w *inFlightKeyWaiter) signal() {
+func (w *KeyWaiter) signal() {
 	select {
 	case w.C <- struct{}{}:
 	default:
 	}
 }
 
-func newInFlightKeyWaiters() *inFlightKeyWaiters {
-	return &inFlightKeyWaiters{keys: map[namespacedIdempotencyKey]map[*inFlightKeyWaiter]struct{}{}}
+func newKeyWaiters() *KeyWaiters {
+	return &KeyWaiters{keys: map[namespacedIdempotencyKey]map[*KeyWaiter]struct{}{}}
 }
 
 // appliedIndexWaiter lets goroutines wait until an index is applied.
