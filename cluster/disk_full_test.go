@@ -29,7 +29,7 @@ func (s *simCluster) keepReservingForDuration(d time.Duration) {
 func (s *simCluster) restartWithFrequentSnapshots(stateBytes uint64) {
 	for _, x := range s.nodes {
 		s.stopNode(x, true)
-		x.threshold, x.witnessFile = 20, filepath.Join(s.t.TempDir(), witnessFile)
+		x.threshold, x.witnessFile = 20, filepath.Join(s.t.TempDir(), "witness.json")
 		x.state.bytes.Store(stateBytes)
 		s.reopenStoppedNode(x)
 		s.waitUntil(x.id+" is ready", x.isReady)
@@ -88,7 +88,7 @@ func TestEntriesRefusedByAFullDiskDoNotCountForQuorum(t *testing.T) {
 
 		s.reopenStoppedNode(others[1]) // now entries are committed without the full disk
 		s.keepReservingForDuration(10 * time.Second)
-		witnessed := n.rollback.witness.HighestIndexOfNode(full.id, n.id.Get().Instances[full.id])
+		witnessed := n.rollback.Witness().HighestIndexOfNode(full.id, n.id.Get().Instances[full.id])
 		if confirmed := n.net.Followers().CommitIndexes()[full.id]; confirmed > had || witnessed > had {
 			t.Errorf("the log on the full disk ends at %d, but the leader counts %d as confirmed, and its witness %d",
 				had, confirmed, witnessed)

@@ -47,7 +47,7 @@ func (n *Node) peerLogIndexes() (held []uint64) {
 	instances := n.id.Get().Instances
 	for _, s := range n.peers.otherServers() {
 		id := string(s.ID)
-		index := n.rollback.witness.HighestIndexOfNode(id, instances[id])
+		index := n.rollback.Witness().HighestIndexOfNode(id, instances[id])
 		if h, known := n.peers.lastPong(id); known && h.pong.LogIndex > 0 {
 			index = min(index, h.pong.LogIndex) // after a snapshot its state is ahead of its log
 		}

@@ -309,7 +309,11 @@ func TestANodeThatWaitsForItsWitnessAcceptsCallsButNoRaft(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		nodes := newHandshakeOnlyNodes(t, 3, true)
-		waiter := &handshakeHandler{cfg: nodes[1].cfg, id: nodes[1].id, rollback: &rollbackChecker{}}
+		cfg, id := nodes[1].cfg, nodes[1].id
+		cfg.WitnessFile = t.TempDir() // a directory cannot be read as a file
+		checker := newRollbackChecker(cfg.rollbackConfig(), rollbackCheckerNodeAdapter{&Node{}}, id, nil, cfg.Logger)
+		failOnAnyError(t, checker.checkStoredEvidence(t.Context()))
+		waiter := &handshakeHandler{cfg: cfg, id: id, rollback: checker}
 		hello := nodes[0].handshakes.Hello(nodes[1].addr())
 		for _, c := range []struct {
 			waits   bool
@@ -320,7 +324,9 @@ func TestANodeThatWaitsForItsWitnessAcceptsCallsButNoRaft(t *testing.T) {
 			{true, transport.ConnPeer, ""},
 			{false, transport.ConnRaft, ""},
 		} {
-			waiter.rollback.waiting.Store(c.waits)
+			if !c.waits {
+				failOnAnyError(t, checker.recordStartEndingWitnessWait())
+			}
 			if got := waiter.RespondToHello(c.kind, hello).Refused; got != c.refusal {
 				t.Errorf("waits %v, connection of kind %d: refusal = %q, want %q", c.waits, c.kind, got, c.refusal)
 			}

@@ -80,7 +80,7 @@ type Survivor struct {
 }
 
 // ClockSlack is the difference between clocks that is tolerated.
-const ClockSlack = 10 * time.Second
+const ClockSlack = history.ClockSlack
 
 // FromBackup makes a cluster of self. The data directory must be empty or missing, or
 // that of a node that has never started.

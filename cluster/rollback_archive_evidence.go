@@ -86,7 +86,7 @@ func (c *rollbackChecker) startPollingArchive() {
 	c.startArchivePollerWithBackoff(archivePollMax, urgent, func(ctx context.Context) {
 		// archiveReadWarnings reports a failure.
 		if c.haltIfArchiveShowsRollback(ctx) == nil && c.haltIfArchiveShowsSuccessor(ctx) == nil &&
-			c.host.raftStarted() {
+			c.host.RaftStarted() {
 			_ = c.writeClusterAncestryToArchive(ctx) // the next object tries again, and reports it
 		}
 	})
@@ -96,9 +96,9 @@ func (c *rollbackChecker) startPollingArchive() {
 // startArchivePollerWithBackoff starts a goroutine that calls read after pauses that grow to longest, and at each
 // archivePollMin while it is urgent.
 func (c *rollbackChecker) startArchivePollerWithBackoff(longest time.Duration, urgent func() bool, read func(context.Context)) {
-	c.host.startTask(func(ctx context.Context) {
+	c.host.StartTask(func(ctx context.Context) {
 		began := time.Now()
-		for last := began; !sleep.UntilBoundary(ctx, archivePollMin) && !c.host.isHalted(); {
+		for last := began; !sleep.UntilBoundary(ctx, archivePollMin) && !c.host.IsHalted(); {
 			if urgent() || time.Since(last) >= min(time.Since(began)/10, longest) {
 				read(ctx)
 				last = time.Now()
@@ -136,7 +136,7 @@ func (c *rollbackChecker) refreshArchiveEvidence(ctx context.Context) error {
 func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool) (history.Loss, error) {
 	self := c.id.Get()
 	for i, start := range self.EmptyStarts {
-		names, err := archive.ListAroundIndex(ctx, c.cfg.Archive.Target, archiveOwner(self), start.After, start.Has)
+		names, err := archive.ListAroundIndex(ctx, c.cfg.Archive, archiveOwner(self), start.After, start.Has)
 		start = c.id.Get().EmptyStarts[i] // the node may have archived during the listing
 		if loss := largestLogLoss(start, names); loss != (history.Loss{}) {
 			return loss, nil
@@ -150,7 +150,7 @@ func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool)
 	}
 
 	start := c.archive.start
-	names, err := archive.ListAroundIndex(ctx, c.cfg.Archive.Target, archiveOwner(self), start.After, start.Has)
+	names, err := archive.ListAroundIndex(ctx, c.cfg.Archive, archiveOwner(self), start.After, start.Has)
 	if loss := largestLogLoss(start, names); loss != (history.Loss{}) {
 		return loss, nil
 	}
@@ -168,7 +168,7 @@ func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool)
 	if emptied && err == nil {
 		c.archive.emptied.Store(true)
 		c.log.Warn("the archive has no base of this node, although the node has archived there: a new base follows. If it is a share that is not mounted, mount it",
-			"archive", c.cfg.Archive.Target.String())
+			"archive", c.cfg.Archive.String())
 	}
 	return history.Loss{}, err
 }
@@ -208,7 +208,7 @@ func (c *rollbackChecker) archiveWarnings() []idem.Warning {
 
 // archiveReadWarnings returns what an operator must know about the reads of the archive. It waits for nothing.
 func (c *rollbackChecker) archiveReadWarnings() []idem.Warning {
-	location := c.cfg.Archive.Target
+	location := c.cfg.Archive
 	err := c.archive.failure.Get()
 	if err == nil {
 		err = c.family.failure.Get()

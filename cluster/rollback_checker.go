@@ -9,7 +9,12 @@ import (
 
 	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/latest"
+	"github.com/onced/onced/cluster/internal/transport"
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/history"
 )
 
@@ -23,6 +28,40 @@ const (
 	sourceBackupDir   = "backup-dir"
 	sourceArchive     = "archive"
 )
+
+// checkerConfig is what a rollbackChecker needs of its node's settings. cluster.Config describes each.
+type checkerConfig struct {
+	NodeID, DataDir string
+	Members         []identity.Member
+	PeerAdvertise   string
+	Wall            func() time.Time
+
+	WitnessFile       string
+	WitnessDisposable bool
+	TrustedIndex      uint64
+
+	BackupDir    string
+	BackedUp     uint64
+	NewestBackup func(dir string) (uint64, error)
+
+	Archive           target.Target // nil: none
+	IgnoredSuccessors []string
+}
+
+// rollbackCheckerNode is what a rollbackChecker needs of its node.
+type rollbackCheckerNode interface {
+	StartTask(func(context.Context)) // runs a goroutine until the node closes
+	SetWarnings(source string, warnings ...idem.Warning)
+	HaltWith(*storage.HaltError)
+	IsHalted() bool
+
+	RaftStarted() bool
+	IsCaughtUpWithLeader() bool // it knows a leader, and has caught up with one
+	AppliedIndex() uint64
+	LogTime() (now fsm.Time, known bool)
+
+	Network() *transport.Network // nil during checkStoredEvidence
+}
 
 // rollbackChecker keeps a node from taking part with old data, with which keys would run twice. Data
 // is old if it ends before an entry that the node has confirmed (an old copy), or if its cluster was
@@ -45,7 +84,7 @@ const (
 //
 // Besides, the handshakeHandler calls isWaitingForWitness and uptimeForPeers in each handshake, the
 // archive's writer calls checkBeforeArchiveWrite before each object, and a backup calls saveWitnessInBackupDir.
-// The peer monitor adds to witness, and the log's cleanup reads it.
+// The peer monitor adds to the Witness, and the log's cleanup reads it.
 //
 // Its goroutines are tasks of the node, and end with it. startWatchingEvidence starts
 // runExternalWitnessSync and watchExternalWitnessFailures for each external witness, and two that poll the
@@ -64,7 +103,7 @@ const (
 //     source appears later, it is compared with that index, and can still halt the node.
 //   - A refusal that the next start might not find again is stored in the identity.
 type rollbackChecker struct {
-	cfg           Config
+	cfg           checkerConfig
 	host          rollbackCheckerNode
 	id            *identity.Store
 	log           *slog.Logger
@@ -88,7 +127,7 @@ type rollbackChecker struct {
 // newRollbackChecker returns the checker of a node, and makes the archive's writer ask it before
 // each object. writer is nil if the node has no archive.
 func newRollbackChecker(
-	cfg Config, host rollbackCheckerNode, id *identity.Store, writer *archive.Writer, log *slog.Logger,
+	cfg checkerConfig, host rollbackCheckerNode, id *identity.Store, writer *archive.Writer, log *slog.Logger,
 ) *rollbackChecker {
 	c := &rollbackChecker{cfg: cfg, host: host, id: id, log: log, archiveWriter: writer}
 	if c.hasArchive() {
@@ -96,6 +135,9 @@ func newRollbackChecker(
 	}
 	return c
 }
+
+// Witness returns what the node knows of all disks. It is nil until checkStoredEvidence.
+func (c *rollbackChecker) Witness() *logIndexWitness { return c.witness }
 
 func (c *rollbackChecker) hasArchive() bool { return c.archiveWriter != nil }
 
@@ -133,8 +175,8 @@ func (c *rollbackChecker) checkWithPeers(ctx, firstRound context.Context) error 
 // startWatchingEvidence starts the goroutines that read the external witnesses and the archive again.
 func (c *rollbackChecker) startWatchingEvidence() {
 	for _, ext := range c.externalWitnesses {
-		c.host.startTask(func(ctx context.Context) { c.watchExternalWitnessFailures(ctx, ext) })
-		c.host.startTask(func(ctx context.Context) { c.runExternalWitnessSync(ctx, ext) })
+		c.host.StartTask(func(ctx context.Context) { c.watchExternalWitnessFailures(ctx, ext) })
+		c.host.StartTask(func(ctx context.Context) { c.runExternalWitnessSync(ctx, ext) })
 	}
 	if c.hasArchive() {
 		c.startPollingArchive()
@@ -144,9 +186,9 @@ func (c *rollbackChecker) startWatchingEvidence() {
 // startRecordingEvidence starts the goroutines that record evidence for later starts. raft must run.
 func (c *rollbackChecker) startRecordingEvidence() {
 	if c.hasArchive() {
-		c.host.startTask(c.trackUptimeWithQuorum)
+		c.host.StartTask(c.trackUptimeWithQuorum)
 	}
-	c.host.startTask(c.runLocalWitnessWriter)
+	c.host.StartTask(c.runLocalWitnessWriter)
 }
 
 // updateIdentityOrWarn stores a change that the node can do without. It only logs a failure.

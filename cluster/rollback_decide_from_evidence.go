@@ -16,7 +16,7 @@ import (
 func (c *rollbackChecker) decideFromEvidence(vouched bool) history.Decision {
 	self := c.id.Get()
 	e := history.Evidence{
-		NodeID: self.NodeID, Index: self.Progress, Running: c.host.raftStarted(),
+		NodeID: self.NodeID, Index: self.Progress, Running: c.host.RaftStarted(),
 		OthersAreMajority: otherVotersAreMajority(self),
 		Remembered:        history.Loss(self.OldCopy), Archive: c.archive.evidence.Get(),
 		Family: c.family.evidence.Get(), Vouched: vouched,
@@ -76,6 +76,6 @@ func (c *rollbackChecker) haltIfEvidenceShowsRollback(source string) error {
 		why = fmt.Errorf("%s could be read only now, and shows that %w. "+
 			"Start the node again: it then says what to do", source, err)
 	}
-	c.host.haltWith(&HaltError{ExitCode: ExitRefused, Err: why})
+	c.host.HaltWith(&storage.HaltError{ExitCode: storage.ExitRefused, Err: why})
 	return err
 }

@@ -54,7 +54,7 @@ func (c *rollbackChecker) trackUptimeWithQuorum(ctx context.Context) {
 		if time.Since(seen) >= downtimeAfter { // also if the whole machine was suspended
 			c.updateUptime(false, func(r history.Uptime) history.Uptime { return r.BeginPause(0) })
 		}
-		if c.host.isCaughtUpWithLeader() && !c.host.isHalted() {
+		if c.host.IsCaughtUpWithLeader() && !c.host.IsHalted() {
 			seen = time.Now()
 			c.recordUptimeNow()
 		}
@@ -69,12 +69,12 @@ func (c *rollbackChecker) trackUptimeWithQuorum(ctx context.Context) {
 func (c *rollbackChecker) recordUptimeNow() {
 	now := fsm.TimeOf(c.cfg.Wall())
 	c.updateUptime(false, func(r history.Uptime) history.Uptime { return r.RecordRunning(now) })
-	logTime, known := c.host.logTime()
+	logTime, known := c.host.LogTime()
 	if !known {
 		return
 	}
 	ahead := logTime - now
-	if stored := c.id.Get().LogAhead; ahead.Sub(stored).Abs() > ClockSlack/2 {
+	if stored := c.id.Get().LogAhead; ahead.Sub(stored).Abs() > history.ClockSlack/2 {
 		c.updateIdentityOrWarn(func(id *identity.Identity) { id.LogAhead = ahead })
 	}
 }
@@ -91,7 +91,7 @@ func (c *rollbackChecker) askPeersForUptime(ctx context.Context) []history.Uptim
 			continue
 		}
 		asked.Go(func() {
-			reply, err := c.host.network().Handshake(ctx, m.Address)
+			reply, err := c.host.Network().Handshake(ctx, m.Address)
 			if err == nil && reply.ClusterId == self.ClusterID {
 				all[i] = uptimeFromProto(reply.Runs)
 			}

@@ -5,39 +5,37 @@ import (
 
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/idem"
 )
-
-// Where a Node and its rollbackChecker meet.
-
-// rollbackCheckerNode is what a rollbackChecker needs of its node.
-type rollbackCheckerNode interface {
-	startTask(func(context.Context)) // runs a goroutine until the node closes
-	SetWarnings(source string, warnings ...idem.Warning)
-	haltWith(*HaltError)
-	isHalted() bool
-
-	raftStarted() bool
-	isCaughtUpWithLeader() bool // it knows a leader, and has caught up with one
-	appliedIndex() uint64
-	logTime() (now fsm.Time, known bool)
-
-	network() *transport.Network // nil during checkStoredEvidence
-}
 
 // rollbackCheckerNodeAdapter implements rollbackCheckerNode.
 type rollbackCheckerNodeAdapter struct{ *Node }
 
-func (n rollbackCheckerNodeAdapter) haltWith(why *HaltError) { n.fsm.HaltOnce(why) }
-func (n rollbackCheckerNodeAdapter) raftStarted() bool       { return n.raft.Load() != nil }
-func (n rollbackCheckerNodeAdapter) isCaughtUpWithLeader() bool {
+func (n rollbackCheckerNodeAdapter) StartTask(f func(context.Context)) { n.startTask(f) }
+func (n rollbackCheckerNodeAdapter) IsHalted() bool                    { return n.isHalted() }
+func (n rollbackCheckerNodeAdapter) HaltWith(why *HaltError)           { n.fsm.HaltOnce(why) }
+func (n rollbackCheckerNodeAdapter) RaftStarted() bool                 { return n.raft.Load() != nil }
+func (n rollbackCheckerNodeAdapter) IsCaughtUpWithLeader() bool {
 	return n.Leader() != "" && n.caughtUp.Load()
 }
-func (n rollbackCheckerNodeAdapter) appliedIndex() uint64 { return n.fsm.Index() }
-func (n rollbackCheckerNodeAdapter) logTime() (fsm.Time, bool) {
+func (n rollbackCheckerNodeAdapter) AppliedIndex() uint64 { return n.fsm.Index() }
+func (n rollbackCheckerNodeAdapter) LogTime() (fsm.Time, bool) {
 	return n.clock.EstimateIfAnchored(n.fsm.Moment().Time)
 }
-func (n rollbackCheckerNodeAdapter) network() *transport.Network { return n.net }
+func (n rollbackCheckerNodeAdapter) Network() *transport.Network { return n.net }
+
+// rollbackConfig returns the settings of the check for old data.
+func (c Config) rollbackConfig() checkerConfig {
+	r := checkerConfig{
+		NodeID: c.NodeID, DataDir: c.DataDir, Members: c.Members, PeerAdvertise: c.PeerAdvertise, Wall: c.Wall,
+		WitnessFile: c.WitnessFile, WitnessDisposable: c.WitnessDisposable, TrustedIndex: c.TrustedIndex,
+		BackupDir: c.BackupDir, BackedUp: c.BackedUp, NewestBackup: c.NewestBackup,
+		IgnoredSuccessors: c.IgnoredSuccessors,
+	}
+	if c.Archive != nil {
+		r.Archive = c.Archive.Target
+	}
+	return r
+}
 
 // SaveWitness records beside the backups how much of the log this node has. From then on
 // the node refuses to start on an older copy of its data.

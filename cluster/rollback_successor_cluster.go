@@ -59,7 +59,7 @@ func (c *rollbackChecker) checkRelatedClustersAtStart(ctx context.Context) error
 	default:
 		limited, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 		defer cancel()
-		listed, err = archive.ReadFamily(limited, c.cfg.Archive.Target)
+		listed, err = archive.ReadFamily(limited, c.cfg.Archive)
 	}
 	c.updateRelatedClustersEvidence(ctx, listed, err)
 	return c.rememberAndReturnRefusal(c.decideFromEvidence(false))
@@ -70,7 +70,7 @@ func (c *rollbackChecker) haltIfArchiveShowsSuccessor(ctx context.Context) error
 	c.family.mu.Lock()
 	defer c.family.mu.Unlock()
 	pause, known := c.uptime.Get().LastPause(), c.id.Get().ClusterID != ""
-	listed, failure := archive.ReadFamily(ctx, c.cfg.Archive.Target)
+	listed, failure := archive.ReadFamily(ctx, c.cfg.Archive)
 	c.updateRelatedClustersEvidence(ctx, listed, failure)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -113,7 +113,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 		f.Peers = c.askPeersForUptime(limited)
 	}
 	if len(f.Successors()) > 0 && c.hasArchive() && failure == nil {
-		clusters, _ := restore.ScanNewest(limited, c.cfg.Archive.Target) // without it there is no proof
+		clusters, _ := restore.ScanNewest(limited, c.cfg.Archive) // without it there is no proof
 		f.Own.Archived = max(f.Own.Archived, restore.WithEnds(nil, clusters).Get(self.ClusterID).Wrote)
 	}
 	if ctx.Err() != nil {
@@ -153,7 +153,7 @@ func (c *rollbackChecker) writeClusterAncestryToArchive(ctx context.Context) err
 	if c.family.announced && len(listed.Ancestors) == len(self.Ancestors) {
 		return nil
 	}
-	date, err := archive.AnnounceToAncestors(ctx, c.cfg.Archive.Target, self)
+	date, err := archive.AnnounceToAncestors(ctx, c.cfg.Archive, self)
 	c.updateIdentityOrWarn(func(id *identity.Identity) { id.Origin = identity.ForkPoint{Fork: self.Fork, Date: date} })
 	c.family.announced = err == nil
 	return err
@@ -163,7 +163,7 @@ func (c *rollbackChecker) writeClusterAncestryToArchive(ctx context.Context) err
 // an archived entry proves that the cluster went on. A directory is asked each time, because it may have
 // been mounted a moment ago.
 func (c *rollbackChecker) checkSuccessorsBeforeArchiveWrite(ctx context.Context) error {
-	if _, isDirectory := target.Directory(c.cfg.Archive.Target); isDirectory || c.mayHaveMissedSuccessorCluster() {
+	if _, isDirectory := target.Directory(c.cfg.Archive); isDirectory || c.mayHaveMissedSuccessorCluster() {
 		if err := c.haltIfArchiveShowsSuccessor(ctx); err != nil {
 			return err
 		}
@@ -174,10 +174,10 @@ func (c *rollbackChecker) checkSuccessorsBeforeArchiveWrite(ctx context.Context)
 // scanOtherClustersInArchive finds out where the other clusters of the archive end.
 func (c *rollbackChecker) scanOtherClustersInArchive(ctx context.Context) {
 	own := c.id.Get().ClusterID
-	folders, err := target.Folders(ctx, c.cfg.Archive.Target, "")
+	folders, err := target.Folders(ctx, c.cfg.Archive, "")
 	var clusters []*restore.Cluster
 	if err == nil && slices.ContainsFunc(folders, func(name string) bool { return name != own && name != "family" }) {
-		clusters, err = restore.ScanNewest(ctx, c.cfg.Archive.Target)
+		clusters, err = restore.ScanNewest(ctx, c.cfg.Archive)
 	}
 	if err == nil { // otherwise archiving fails too, and warns
 		c.family.ends.Set(restore.WithEnds(c.family.listed.Get(), clusters))
@@ -221,7 +221,7 @@ func (c *rollbackChecker) sharedArchiveWarnings() (warnings []idem.Warning) {
 		warnings = append(warnings, idem.Warning{
 			Kind: "archive_shared", Summary: "another cluster uses the archive",
 			Detail: fmt.Sprintf("cluster %s has written to %s within two hours, "+
-				"and a restore could take the wrong one", list(unrelated), c.cfg.Archive.Target),
+				"and a restore could take the wrong one", list(unrelated), c.cfg.Archive),
 			Remedy: "give each cluster a prefix of its own in --archive",
 		})
 	}

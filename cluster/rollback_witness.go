@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
@@ -20,6 +21,9 @@ import (
 // witnessFile is where a node keeps what it knows of all nodes' disks. It is in the
 // data directory, unless Config.WitnessFile names another path.
 const witnessFile = "witness.json"
+
+// writeWitnessEvery is the interval of the pings, which bring the indexes of the other nodes.
+const writeWitnessEvery = 2 * time.Second
 
 // logIndexWitness remembers how much of the log each node's disk has certainly had. It
 // counts only committed entries, which are never taken back. If a node returns with
@@ -164,7 +168,7 @@ func (c *rollbackChecker) askPeersForObjections(ctx context.Context) error {
 			continue
 		}
 		asked.Go(func() {
-			reply, err := c.host.network().Handshake(ctx, m.Address)
+			reply, err := c.host.Network().Handshake(ctx, m.Address)
 			if err != nil {
 				return
 			}
@@ -189,7 +193,7 @@ func (c *rollbackChecker) askPeersForObjections(ctx context.Context) error {
 func (c *rollbackChecker) runLocalWitnessWriter(ctx context.Context) {
 	failed := false
 	for ended := false; !ended; {
-		ended = sleep.UntilBoundary(ctx, pingEvery) // saves once more at the end
+		ended = sleep.UntilBoundary(ctx, writeWitnessEvery) // saves once more at the end
 		c.recordIndexesInWitness()
 		err := c.witness.save()
 		if err != nil && !failed {
@@ -205,8 +209,8 @@ func (c *rollbackChecker) runLocalWitnessWriter(ctx context.Context) {
 // confirmed to it.
 func (c *rollbackChecker) recordIndexesInWitness() {
 	self := c.id.Get()
-	c.witness.recordNodeCommittedIndex(self.NodeID, self.Instance, c.host.appliedIndex())
-	for id, index := range c.host.network().Followers().CommitIndexes() {
+	c.witness.recordNodeCommittedIndex(self.NodeID, self.Instance, c.host.AppliedIndex())
+	for id, index := range c.host.Network().Followers().CommitIndexes() {
 		c.witness.recordNodeCommittedIndex(id, self.Instances[id], index)
 	}
 }

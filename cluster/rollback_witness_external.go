@@ -41,7 +41,7 @@ const (
 type externalWitnessFile struct {
 	source          string // sourceWitnessFile or sourceBackupDir
 	path            string
-	regular         bool   // it is written every pingEvery, and not only with a backup
+	regular         bool   // it is written every writeWitnessEvery, and not only with a backup
 	process         string // marks what this process has written
 	indexAtStart    uint64 // where the data ended at this start
 	wroteAllBackups bool   // at this start, all backups of the cluster were this node's
@@ -178,7 +178,7 @@ func (c *rollbackChecker) readExternalWitness(
 	}
 
 	// Once the node runs, members that join may write backups there too.
-	early := !ext.hasFinishedRollbackCheck() && (!c.host.raftStarted() || ext.evidence.Get().State == history.Failing)
+	early := !ext.hasFinishedRollbackCheck() && (!c.host.RaftStarted() || ext.evidence.Get().State == history.Failing)
 	if ext.source == sourceBackupDir && !file.Current && early && ext.wroteAllBackups && c.cfg.NewestBackup != nil {
 		backedUp, err := fsguard.Get(ctx, &ext.guard, c.cfg.BackupDir, c.cfg.NewestBackup)
 		if fsguard.IsInconclusive(err) {
@@ -326,8 +326,8 @@ func (c *rollbackChecker) saveWitnessInBackupDir(ctx context.Context) error {
 // runExternalWitnessSync reads a file until that is conclusive. Once the node takes part, it keeps a
 // regular one up to date.
 func (c *rollbackChecker) runExternalWitnessSync(ctx context.Context, ext *externalWitnessFile) {
-	writes := func() bool { return ext.regular && c.host.raftStarted() }
-	for !sleep.UntilBoundary(ctx, pingEvery) && (ext.regular || !ext.hasFinishedRollbackCheck()) {
+	writes := func() bool { return ext.regular && c.host.RaftStarted() }
+	for !sleep.UntilBoundary(ctx, writeWitnessEvery) && (ext.regular || !ext.hasFinishedRollbackCheck()) {
 		ext.failure.Set(c.syncExternalWitness(ctx, ext, writes()))
 	}
 	if writes() {
@@ -339,7 +339,7 @@ func (c *rollbackChecker) runExternalWitnessSync(ctx context.Context, ext *exter
 
 // watchExternalWitnessFailures reports a file that fails or hangs. It makes no call to it.
 func (c *rollbackChecker) watchExternalWitnessFailures(ctx context.Context, ext *externalWitnessFile) {
-	for failed := false; !sleep.UntilBoundary(ctx, pingEvery); {
+	for failed := false; !sleep.UntilBoundary(ctx, writeWitnessEvery); {
 		err := ext.failure.Get()
 		if err == nil {
 			err = ext.guard.Overdue(fsguard.DefaultLimit)

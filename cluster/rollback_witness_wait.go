@@ -17,7 +17,10 @@ import (
 // A start with a witness that is missing or cannot be read. The data may be an old copy, and so may that of
 // every other node. So the node takes part only if the cluster has shown that it decides without it.
 
-const askLeaderEvery = 250 * time.Millisecond
+const (
+	askLeaderEvery   = 250 * time.Millisecond
+	askLeaderTimeout = 5 * time.Second
+)
 
 // allStartsChecked in identity.Identity.Unchecked says that a source has checked every start. Version 0.4.0 deletes
 // such an entry before it writes to that source, and so rewrites the identity without the witness records,
@@ -52,7 +55,7 @@ func (c *rollbackChecker) recordStartEndingWitnessWait() error {
 func (c *rollbackChecker) awaitWitnessOrLeaderApproval(ctx context.Context, showWhy func(string)) bool {
 	known := slices.Concat(c.id.Get().Members, c.cfg.Members)
 	leader := ""
-	for logged := false; !c.host.isHalted(); logged = true {
+	for logged := false; !c.host.IsHalted(); logged = true {
 		d := c.decideFromEvidence(leader != "")
 		switch {
 		case d.Action == history.Refuse:
@@ -83,7 +86,7 @@ func (c *rollbackChecker) awaitWitnessOrLeaderApproval(ctx context.Context, show
 // findLeaderToApproveData asks the nodes once, and returns the id of one that vouches for this node's data, or
 // "". It also returns whom to ask next time: the leader may have joined while this node was down.
 func (c *rollbackChecker) findLeaderToApproveData(ctx context.Context, nodes []identity.Member) (leader string, next []identity.Member) {
-	ctx, cancel := context.WithTimeout(ctx, defaultCallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, askLeaderTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards the results
 	var asked sync.WaitGroup
@@ -113,11 +116,11 @@ func (c *rollbackChecker) findLeaderToApproveData(ctx context.Context, nodes []i
 // nothing: it may have been cut off. Then the handshake compares the data with what that leader knows.
 // The reply is nil unless that node accepts this one.
 func (c *rollbackChecker) askLeaderToApproveData(ctx context.Context, addr string) (reply *peerpb.HelloReply, vouches bool) {
-	response, _ := c.host.network().Call(ctx, addr, &peerpb.Request{
-		Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(defaultCallTimeout)}},
+	response, _ := c.host.Network().Call(ctx, addr, &peerpb.Request{
+		Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(askLeaderTimeout)}},
 	})
 	committed := response.GetDecision() != nil
-	reply, err := c.host.network().Handshake(ctx, addr)
+	reply, err := c.host.Network().Handshake(ctx, addr)
 	if err != nil {
 		return nil, false
 	}

@@ -113,3 +113,6 @@ func (all Clusters) OtherActiveClusters(id string, began, now fsm.Time) (rivals 
 	}
 	return rivals
 }
+
+// ClockSlack is the difference between clocks that is tolerated.
+const ClockSlack = 10 * time.Second
