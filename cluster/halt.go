@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 
+	"github.com/onced/onced/cluster/internal/rollback"
 	"github.com/onced/onced/cluster/storage"
 )
 
@@ -16,6 +17,9 @@ const (
 // HaltError says, in one sentence, why a node must not start or continue, and has
 // the exit code of the process.
 type HaltError = storage.HaltError
+
+// OldCopyError is why a node refuses data that ends before what it had confirmed.
+type OldCopyError = rollback.OldCopyError
 
 // unwrapHaltError returns the *HaltError that err wraps, or else err itself.
 func unwrapHaltError(err error) error {

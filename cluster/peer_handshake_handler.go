@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/identity"
+	"github.com/onced/onced/cluster/internal/rollback"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -21,7 +22,7 @@ type handshakeHandler struct {
 	cfg      Config
 	id       *identity.Store
 	mustHalt atomic.Pointer[func(why string)] // nil until raft starts, or the node waits for its witness
-	rollback *rollbackChecker                 // nil in a Survey
+	rollback *rollback.Checker                // nil in a Survey
 	founding atomic.Bool                      // a call of Bootstrap is asking the members
 }
 
@@ -40,14 +41,14 @@ func (h *handshakeHandler) RespondToHello(kind byte, hello *peerpb.Hello) *peerp
 	h.haltIfSuperseded(hello)
 	// The caller may ask for a vote next, before this node has contacted it.
 	if reply.Refused == "" && hello.KnownInstance == self.Instance && self.Progress < hello.KnownIndex {
-		reply = &peerpb.HelloReply{Refused: newOldCopyRefusal(self.NodeID, hello.KnownIndex, self.Progress).Message}
+		reply = &peerpb.HelloReply{Refused: rollback.NewOldCopyRefusal(self.NodeID, hello.KnownIndex, self.Progress).Message}
 		h.haltNode(reply.Refused)
 	}
-	if reply.Refused == "" && kind == transport.ConnRaft && h.rollback.isWaitingForWitness() {
+	if reply.Refused == "" && kind == transport.ConnRaft && h.rollback.IsWaitingForWitness() {
 		reply.Refused = self.NodeID + " waits for its witness"
 	}
 	if reply.Refused == "" {
-		reply.Runs = h.rollback.uptimeForPeers()
+		reply.Runs = h.rollback.UptimeForPeers()
 	}
 	if reply.Refused == "" && hello.Founding != nil && !self.Initialised {
 		reply.Objection = h.objectionToFounding(context.Background(), hello.NodeId, hello.Founding)
@@ -59,7 +60,7 @@ func (h *handshakeHandler) ObserveHelloReply(reply *peerpb.HelloReply) {
 	// Read this node's own progress only now, after the reply: more entries may
 	// have been confirmed during the handshake.
 	if self := h.id.Get(); self.Progress < reply.KnownIndex {
-		r := newOldCopyRefusal(self.NodeID, reply.KnownIndex, self.Progress)
+		r := rollback.NewOldCopyRefusal(self.NodeID, reply.KnownIndex, self.Progress)
 		reply.Refused, reply.Fatal, reply.Halt = r.Message, r.Fatal, r.Halt
 	}
 	if reply.Halt {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/raftlogger"
+	"github.com/onced/onced/cluster/internal/rollback"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/lab/nodetest"
@@ -311,8 +312,8 @@ func TestANodeThatWaitsForItsWitnessAcceptsCallsButNoRaft(t *testing.T) {
 		nodes := newHandshakeOnlyNodes(t, 3, true)
 		cfg, id := nodes[1].cfg, nodes[1].id
 		cfg.WitnessFile = t.TempDir() // a directory cannot be read as a file
-		checker := newRollbackChecker(cfg.rollbackConfig(), rollbackCheckerNodeAdapter{&Node{}}, id, nil, cfg.Logger)
-		failOnAnyError(t, checker.checkStoredEvidence(t.Context()))
+		checker := rollback.New(cfg.rollbackConfig(), rollbackCheckerNodeAdapter{&Node{}}, id, nil, cfg.Logger)
+		failOnAnyError(t, checker.CheckStoredEvidence(t.Context()))
 		waiter := &handshakeHandler{cfg: cfg, id: id, rollback: checker}
 		hello := nodes[0].handshakes.Hello(nodes[1].addr())
 		for _, c := range []struct {
@@ -325,7 +326,7 @@ func TestANodeThatWaitsForItsWitnessAcceptsCallsButNoRaft(t *testing.T) {
 			{false, transport.ConnRaft, ""},
 		} {
 			if !c.waits {
-				failOnAnyError(t, checker.recordStartEndingWitnessWait())
+				failOnAnyError(t, checker.RecordStartEndingWitnessWait())
 			}
 			if got := waiter.RespondToHello(c.kind, hello).Refused; got != c.refusal {
 				t.Errorf("waits %v, connection of kind %d: refusal = %q, want %q", c.waits, c.kind, got, c.refusal)

@@ -3,11 +3,12 @@ package cluster
 import (
 	"context"
 
+	"github.com/onced/onced/cluster/internal/rollback"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/fsm"
 )
 
-// rollbackCheckerNodeAdapter implements rollbackCheckerNode.
+// rollbackCheckerNodeAdapter implements rollback.Host.
 type rollbackCheckerNodeAdapter struct{ *Node }
 
 func (n rollbackCheckerNodeAdapter) StartTask(f func(context.Context)) { n.startTask(f) }
@@ -24,8 +25,8 @@ func (n rollbackCheckerNodeAdapter) LogTime() (fsm.Time, bool) {
 func (n rollbackCheckerNodeAdapter) Network() *transport.Network { return n.net }
 
 // rollbackConfig returns the settings of the check for old data.
-func (c Config) rollbackConfig() checkerConfig {
-	r := checkerConfig{
+func (c Config) rollbackConfig() rollback.Config {
+	r := rollback.Config{
 		NodeID: c.NodeID, DataDir: c.DataDir, Members: c.Members, PeerAdvertise: c.PeerAdvertise, Wall: c.Wall,
 		WitnessFile: c.WitnessFile, WitnessDisposable: c.WitnessDisposable, TrustedIndex: c.TrustedIndex,
 		BackupDir: c.BackupDir, BackedUp: c.BackedUp, NewestBackup: c.NewestBackup,
@@ -39,12 +40,12 @@ func (c Config) rollbackConfig() checkerConfig {
 
 // SaveWitness records beside the backups how much of the log this node has. From then on
 // the node refuses to start on an older copy of its data.
-func (n *Node) SaveWitness() error { return n.rollback.saveWitnessInBackupDir(n.ctx) }
+func (n *Node) SaveWitness() error { return n.rollback.SaveWitnessInBackupDir(n.ctx) }
 
 // startRaftAfterWitnessWait waits until the node may take part, and then joins.
 func (n *Node) startRaftAfterWitnessWait(ctx context.Context) {
 	showWhy := func(why string) { n.startupWait.Store(why) }
-	if !n.rollback.awaitWitnessOrLeaderApproval(ctx, showWhy) {
+	if !n.rollback.AwaitWitnessOrLeaderApproval(ctx, showWhy) {
 		return
 	}
 	n.startupWait.Store("")
@@ -59,7 +60,7 @@ func (n *Node) startRaftAfterWitnessWait(ctx context.Context) {
 
 // startRaftAfterRollbackCheck joins with data that the checker has cleared.
 func (n *Node) startRaftAfterRollbackCheck() error {
-	if err := n.rollback.recordStartEndingWitnessWait(); err != nil {
+	if err := n.rollback.RecordStartEndingWitnessWait(); err != nil {
 		return err
 	}
 	return n.startRaft()

@@ -1,4 +1,4 @@
-package cluster
+package rollback
 
 import (
 	"context"
@@ -49,7 +49,7 @@ func asArchiveCluster(id identity.Identity) history.Cluster {
 
 // checkRelatedClustersAtStart refuses the start of a node whose cluster was replaced. The port between
 // nodes must be open.
-func (c *rollbackChecker) checkRelatedClustersAtStart(ctx context.Context) error {
+func (c *Checker) checkRelatedClustersAtStart(ctx context.Context) error {
 	var listed history.Clusters
 	var err error
 	switch {
@@ -62,11 +62,11 @@ func (c *rollbackChecker) checkRelatedClustersAtStart(ctx context.Context) error
 		listed, err = archive.ReadFamily(limited, c.cfg.Archive)
 	}
 	c.updateRelatedClustersEvidence(ctx, listed, err)
-	return c.rememberAndReturnRefusal(c.decideFromEvidence(false))
+	return c.rememberAndReturnRefusal(c.DecideFromEvidence(false))
 }
 
 // haltIfArchiveShowsSuccessor reads the family, and halts the node if its cluster was replaced.
-func (c *rollbackChecker) haltIfArchiveShowsSuccessor(ctx context.Context) error {
+func (c *Checker) haltIfArchiveShowsSuccessor(ctx context.Context) error {
 	c.family.mu.Lock()
 	defer c.family.mu.Unlock()
 	pause, known := c.uptime.Get().LastPause(), c.id.Get().ClusterID != ""
@@ -85,7 +85,7 @@ func (c *rollbackChecker) haltIfArchiveShowsSuccessor(ctx context.Context) error
 }
 
 // mayHaveMissedSuccessorCluster reports whether a successor may have been made that no read of the family has seen.
-func (c *rollbackChecker) mayHaveMissedSuccessorCluster() bool {
+func (c *Checker) mayHaveMissedSuccessorCluster() bool {
 	last := c.uptime.Get().LastPause()
 	return last.To == 0 || last != c.family.checkedPause.Get()
 }
@@ -93,7 +93,7 @@ func (c *rollbackChecker) mayHaveMissedSuccessorCluster() bool {
 // updateRelatedClustersEvidence posts the evidence of a listing, and of the successors that the node
 // remembers. Before it takes a relative for a successor, it asks the other nodes and the archive whether
 // the cluster went on.
-func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, listed history.Clusters, failure error) {
+func (c *Checker) updateRelatedClustersEvidence(ctx context.Context, listed history.Clusters, failure error) {
 	self := c.id.Get()
 	f := history.Family{
 		Unread:  failure != nil && c.mayHaveMissedSuccessorCluster(),
@@ -139,7 +139,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 }
 
 // writeClusterAncestryToArchive makes sure that the archive knows where this cluster comes from.
-func (c *rollbackChecker) writeClusterAncestryToArchive(ctx context.Context) error {
+func (c *Checker) writeClusterAncestryToArchive(ctx context.Context) error {
 	c.family.announceMu.Lock()
 	defer c.family.announceMu.Unlock()
 	self := asArchiveCluster(c.id.Get())
@@ -162,7 +162,7 @@ func (c *rollbackChecker) writeClusterAncestryToArchive(ctx context.Context) err
 // checkSuccessorsBeforeArchiveWrite holds back an object while a successor may have been missed, so that
 // an archived entry proves that the cluster went on. A directory is asked each time, because it may have
 // been mounted a moment ago.
-func (c *rollbackChecker) checkSuccessorsBeforeArchiveWrite(ctx context.Context) error {
+func (c *Checker) checkSuccessorsBeforeArchiveWrite(ctx context.Context) error {
 	if _, isDirectory := target.Directory(c.cfg.Archive); isDirectory || c.mayHaveMissedSuccessorCluster() {
 		if err := c.haltIfArchiveShowsSuccessor(ctx); err != nil {
 			return err
@@ -172,7 +172,7 @@ func (c *rollbackChecker) checkSuccessorsBeforeArchiveWrite(ctx context.Context)
 }
 
 // scanOtherClustersInArchive finds out where the other clusters of the archive end.
-func (c *rollbackChecker) scanOtherClustersInArchive(ctx context.Context) {
+func (c *Checker) scanOtherClustersInArchive(ctx context.Context) {
 	own := c.id.Get().ClusterID
 	folders, err := target.Folders(ctx, c.cfg.Archive, "")
 	var clusters []*restore.Cluster
@@ -185,7 +185,7 @@ func (c *rollbackChecker) scanOtherClustersInArchive(ctx context.Context) {
 }
 
 // sharedArchiveWarnings names the other clusters that write to the archive. It waits for nothing.
-func (c *rollbackChecker) sharedArchiveWarnings() (warnings []idem.Warning) {
+func (c *Checker) sharedArchiveWarnings() (warnings []idem.Warning) {
 	self, uptime := asArchiveCluster(c.id.Get()), c.uptime.Get()
 	if uptime.IsPaused() || self.ID == "" {
 		return nil

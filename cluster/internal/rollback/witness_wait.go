@@ -1,4 +1,4 @@
-package cluster
+package rollback
 
 import (
 	"context"
@@ -37,10 +37,10 @@ func indexAtFirstUncheckedStart(id identity.Identity, source string) uint64 {
 	return id.Progress
 }
 
-// recordStartEndingWitnessWait stores which sources have not checked this start, and ends the wait.
-func (c *rollbackChecker) recordStartEndingWitnessWait() error {
+// RecordStartEndingWitnessWait stores which sources have not checked this start, and ends the wait.
+func (c *Checker) RecordStartEndingWitnessWait() error {
 	err := c.storeIndexForUncheckedWitnesses()
-	if err != nil && c.isWaitingForWitness() {
+	if err != nil && c.IsWaitingForWitness() {
 		return err
 	}
 	if err != nil { // a full disk must not keep the node down
@@ -50,13 +50,13 @@ func (c *rollbackChecker) recordStartEndingWitnessWait() error {
 	return nil
 }
 
-// awaitWitnessOrLeaderApproval reports whether the witness, a leader or the operator has cleared the data. It
+// AwaitWitnessOrLeaderApproval reports whether the witness, a leader or the operator has cleared the data. It
 // returns false when the node closes or halts. showWhy gets the reason for the wait, and its remedy.
-func (c *rollbackChecker) awaitWitnessOrLeaderApproval(ctx context.Context, showWhy func(string)) bool {
+func (c *Checker) AwaitWitnessOrLeaderApproval(ctx context.Context, showWhy func(string)) bool {
 	known := slices.Concat(c.id.Get().Members, c.cfg.Members)
 	leader := ""
 	for logged := false; !c.host.IsHalted(); logged = true {
-		d := c.decideFromEvidence(leader != "")
+		d := c.DecideFromEvidence(leader != "")
 		switch {
 		case d.Action == history.Refuse:
 			c.haltIfEvidenceShowsRollback("a witness")
@@ -75,7 +75,7 @@ func (c *rollbackChecker) awaitWitnessOrLeaderApproval(ctx context.Context, show
 			c.log.Warn(why)
 		}
 
-		leader, known = c.findLeaderToApproveData(ctx, known)
+		leader, known = c.FindLeaderToApproveData(ctx, known)
 		if leader == "" && sleep.For(ctx, askLeaderEvery) != nil {
 			break
 		}
@@ -83,9 +83,9 @@ func (c *rollbackChecker) awaitWitnessOrLeaderApproval(ctx context.Context, show
 	return false
 }
 
-// findLeaderToApproveData asks the nodes once, and returns the id of one that vouches for this node's data, or
+// FindLeaderToApproveData asks the nodes once, and returns the id of one that vouches for this node's data, or
 // "". It also returns whom to ask next time: the leader may have joined while this node was down.
-func (c *rollbackChecker) findLeaderToApproveData(ctx context.Context, nodes []identity.Member) (leader string, next []identity.Member) {
+func (c *Checker) FindLeaderToApproveData(ctx context.Context, nodes []identity.Member) (leader string, next []identity.Member) {
 	ctx, cancel := context.WithTimeout(ctx, askLeaderTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards the results
@@ -115,7 +115,7 @@ func (c *rollbackChecker) findLeaderToApproveData(ctx context.Context, nodes []i
 // node is no part of that majority, because its raft does not run. A node that merely responds proves
 // nothing: it may have been cut off. Then the handshake compares the data with what that leader knows.
 // The reply is nil unless that node accepts this one.
-func (c *rollbackChecker) askLeaderToApproveData(ctx context.Context, addr string) (reply *peerpb.HelloReply, vouches bool) {
+func (c *Checker) askLeaderToApproveData(ctx context.Context, addr string) (reply *peerpb.HelloReply, vouches bool) {
 	response, _ := c.host.Network().Call(ctx, addr, &peerpb.Request{
 		Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(askLeaderTimeout)}},
 	})
@@ -133,7 +133,7 @@ func (c *rollbackChecker) askLeaderToApproveData(ctx context.Context, addr strin
 
 // storeIndexForUncheckedWitnesses records where the data ends, for each external witness that has not checked it.
 // Soon the node has more entries than an old copy had lost, and then only this index can show the loss.
-func (c *rollbackChecker) storeIndexForUncheckedWitnesses() error {
+func (c *Checker) storeIndexForUncheckedWitnesses() error {
 	c.uncheckedMu.Lock()
 	defer c.uncheckedMu.Unlock()
 	return c.id.Update(func(id *identity.Identity) {

@@ -1,4 +1,4 @@
-package cluster
+package rollback
 
 import (
 	"context"
@@ -39,7 +39,7 @@ type archiveRollbackEvidence struct {
 }
 
 // readArchiveEvidenceAtStart gives the archive a short time to show that the data is old.
-func (c *rollbackChecker) readArchiveEvidenceAtStart(ctx context.Context) {
+func (c *Checker) readArchiveEvidenceAtStart(ctx context.Context) {
 	if !c.hasArchive() {
 		return
 	}
@@ -81,7 +81,7 @@ func archiveOwner(id identity.Identity) archive.Owner {
 }
 
 // startPollingArchive starts the goroutines that read the archive until the node closes.
-func (c *rollbackChecker) startPollingArchive() {
+func (c *Checker) startPollingArchive() {
 	urgent := func() bool { return c.archive.evidence.Get().Unread || c.mayHaveMissedSuccessorCluster() }
 	c.startArchivePollerWithBackoff(archivePollMax, urgent, func(ctx context.Context) {
 		// archiveReadWarnings reports a failure.
@@ -95,7 +95,7 @@ func (c *rollbackChecker) startPollingArchive() {
 
 // startArchivePollerWithBackoff starts a goroutine that calls read after pauses that grow to longest, and at each
 // archivePollMin while it is urgent.
-func (c *rollbackChecker) startArchivePollerWithBackoff(longest time.Duration, urgent func() bool, read func(context.Context)) {
+func (c *Checker) startArchivePollerWithBackoff(longest time.Duration, urgent func() bool, read func(context.Context)) {
 	c.host.StartTask(func(ctx context.Context) {
 		began := time.Now()
 		for last := began; !sleep.UntilBoundary(ctx, archivePollMin) && !c.host.IsHalted(); {
@@ -108,7 +108,7 @@ func (c *rollbackChecker) startArchivePollerWithBackoff(longest time.Duration, u
 }
 
 // haltIfArchiveShowsRollback reads the archive, and halts the node if its data must be refused.
-func (c *rollbackChecker) haltIfArchiveShowsRollback(ctx context.Context) error {
+func (c *Checker) haltIfArchiveShowsRollback(ctx context.Context) error {
 	failure := c.refreshArchiveEvidence(ctx)
 	if err := c.haltIfEvidenceShowsRollback("the archive"); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (c *rollbackChecker) haltIfArchiveShowsRollback(ctx context.Context) error 
 }
 
 // refreshArchiveEvidence reads the archive, and posts what it shows.
-func (c *rollbackChecker) refreshArchiveEvidence(ctx context.Context) error {
+func (c *Checker) refreshArchiveEvidence(ctx context.Context) error {
 	c.archive.mu.Lock()
 	defer c.archive.mu.Unlock()
 	e := c.archive.evidence.Get()
@@ -133,7 +133,7 @@ func (c *rollbackChecker) refreshArchiveEvidence(ctx context.Context) error {
 }
 
 // findLogLossInArchive compares the archive with the starts that found it empty, and if it is unread, with this one.
-func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool) (history.Loss, error) {
+func (c *Checker) findLogLossInArchive(ctx context.Context, unread bool) (history.Loss, error) {
 	self := c.id.Get()
 	for i, start := range self.EmptyStarts {
 		names, err := archive.ListAroundIndex(ctx, c.cfg.Archive, archiveOwner(self), start.After, start.Has)
@@ -185,7 +185,7 @@ func largestLogLoss(start history.Start, names []archive.Name) (largest history.
 
 // checkBeforeArchiveWrite holds back every object until the archive has been read. So whatever a read finds
 // after the end of the data was written before, and old data never gives the archive a second history.
-func (c *rollbackChecker) checkBeforeArchiveWrite(ctx context.Context, name archive.Name) error {
+func (c *Checker) checkBeforeArchiveWrite(ctx context.Context, name archive.Name) error {
 	if c.archive.evidence.Get().Unread {
 		if err := c.haltIfArchiveShowsRollback(ctx); err != nil {
 			return err
@@ -201,19 +201,19 @@ func (c *rollbackChecker) checkBeforeArchiveWrite(ctx context.Context, name arch
 	return c.id.Update(func(id *identity.Identity) { id.EmptyStarts = id.EmptyStarts.BeforeArchiving(name.Last, name.Time) })
 }
 
-// archiveWarnings returns the warnings of the checks that need an archive. It waits for nothing.
-func (c *rollbackChecker) archiveWarnings() []idem.Warning {
+// ArchiveWarnings returns the warnings of the checks that need an archive. It waits for nothing.
+func (c *Checker) ArchiveWarnings() []idem.Warning {
 	return slices.Concat(c.archiveReadWarnings(), c.sharedArchiveWarnings())
 }
 
 // archiveReadWarnings returns what an operator must know about the reads of the archive. It waits for nothing.
-func (c *rollbackChecker) archiveReadWarnings() []idem.Warning {
+func (c *Checker) archiveReadWarnings() []idem.Warning {
 	location := c.cfg.Archive
 	err := c.archive.failure.Get()
 	if err == nil {
 		err = c.family.failure.Get()
 	}
-	if err != nil && c.decideFromEvidence(false).Unverified {
+	if err != nil && c.DecideFromEvidence(false).Unverified {
 		return []idem.Warning{{
 			Kind: "archive_unread", Summary: "old data would go unnoticed",
 			Detail: "the node has started without reading the archive, " +

@@ -1,4 +1,4 @@
-package cluster
+package rollback
 
 import (
 	"cmp"
@@ -79,7 +79,7 @@ func witnessFileID(entries map[string]externalWitnessEntry) (id string) {
 }
 
 // openExternalWitnesses reads the external witnesses for the first time.
-func (c *rollbackChecker) openExternalWitnesses(ctx context.Context, self identity.Identity) {
+func (c *Checker) openExternalWitnesses(ctx context.Context, self identity.Identity) {
 	add := func(source, path string, regular bool) {
 		if absolute, err := filepath.Abs(path); err == nil {
 			path = absolute
@@ -106,7 +106,7 @@ func (c *rollbackChecker) openExternalWitnesses(ctx context.Context, self identi
 
 // checkExternalWitness reads a file, posts its evidence, and adds what it knows to the witness. It
 // returns the content and its state, or an *OldCopyError, or why the content is unknown.
-func (c *rollbackChecker) checkExternalWitness(
+func (c *Checker) checkExternalWitness(
 	ctx context.Context, ext *externalWitnessFile,
 ) (map[string]externalWitnessEntry, history.WitnessState, error) {
 	found, w, err := c.readExternalWitness(ctx, ext)
@@ -140,7 +140,7 @@ func (c *rollbackChecker) checkExternalWitness(
 }
 
 // readExternalWitness returns the content of a file and what that shows, or why it is unknown.
-func (c *rollbackChecker) readExternalWitness(
+func (c *Checker) readExternalWitness(
 	ctx context.Context, ext *externalWitnessFile,
 ) (found map[string]externalWitnessEntry, w history.Witness, err error) {
 	text, err := fsguard.Get(ctx, &ext.guard, ext.path, os.ReadFile)
@@ -150,7 +150,7 @@ func (c *rollbackChecker) readExternalWitness(
 		}
 		return nil, w, err
 	}
-	if err != nil && ext.readFailed.Load() && !ext.hasFinishedRollbackCheck() && c.isWaitingForWitness() {
+	if err != nil && ext.readFailed.Load() && !ext.hasFinishedRollbackCheck() && c.IsWaitingForWitness() {
 		// Whoever repairs a mount unmounts it first, and the empty mount point says nothing about the data.
 		return nil, w, fmt.Errorf("%w, after its file system has failed: "+
 			"mount that again, or restart the node if there is no such file", err)
@@ -193,7 +193,7 @@ func (c *rollbackChecker) readExternalWitness(
 
 // syncExternalWitness checks a file, and with write brings it up to date. The node halts if the file
 // shows that its data was old.
-func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *externalWitnessFile, write bool) error {
+func (c *Checker) syncExternalWitness(ctx context.Context, ext *externalWitnessFile, write bool) error {
 	ext.mu.Lock()
 	defer ext.mu.Unlock()
 
@@ -205,7 +205,7 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 		return err
 	}
 
-	if c.isWaitingForWitness() {
+	if c.IsWaitingForWitness() {
 		return errors.New("the node waits for its witness")
 	}
 	if state != history.Compared {
@@ -241,7 +241,7 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 
 // adoptExternalWitness makes the file that is there the node's witness, or creates one. The file comes
 // before its record in the identity, so that no crash leaves a record of a file that never was.
-func (c *rollbackChecker) adoptExternalWitness(
+func (c *Checker) adoptExternalWitness(
 	ctx context.Context, ext *externalWitnessFile, found map[string]externalWitnessEntry, state history.WitnessState,
 ) error {
 	self := c.id.Get()
@@ -313,8 +313,8 @@ func (ext *externalWitnessFile) write(ctx context.Context, entries map[string]ex
 	})
 }
 
-// saveWitnessInBackupDir brings the witness in the backup directory up to date, if there is one.
-func (c *rollbackChecker) saveWitnessInBackupDir(ctx context.Context) error {
+// SaveWitnessInBackupDir brings the witness in the backup directory up to date, if there is one.
+func (c *Checker) SaveWitnessInBackupDir(ctx context.Context) error {
 	for _, ext := range c.externalWitnesses {
 		if ext.source == sourceBackupDir {
 			return c.syncExternalWitness(ctx, ext, true)
@@ -325,7 +325,7 @@ func (c *rollbackChecker) saveWitnessInBackupDir(ctx context.Context) error {
 
 // runExternalWitnessSync reads a file until that is conclusive. Once the node takes part, it keeps a
 // regular one up to date.
-func (c *rollbackChecker) runExternalWitnessSync(ctx context.Context, ext *externalWitnessFile) {
+func (c *Checker) runExternalWitnessSync(ctx context.Context, ext *externalWitnessFile) {
 	writes := func() bool { return ext.regular && c.host.RaftStarted() }
 	for !sleep.UntilBoundary(ctx, writeWitnessEvery) && (ext.regular || !ext.hasFinishedRollbackCheck()) {
 		ext.failure.Set(c.syncExternalWitness(ctx, ext, writes()))
@@ -338,7 +338,7 @@ func (c *rollbackChecker) runExternalWitnessSync(ctx context.Context, ext *exter
 }
 
 // watchExternalWitnessFailures reports a file that fails or hangs. It makes no call to it.
-func (c *rollbackChecker) watchExternalWitnessFailures(ctx context.Context, ext *externalWitnessFile) {
+func (c *Checker) watchExternalWitnessFailures(ctx context.Context, ext *externalWitnessFile) {
 	for failed := false; !sleep.UntilBoundary(ctx, writeWitnessEvery); {
 		err := ext.failure.Get()
 		if err == nil {

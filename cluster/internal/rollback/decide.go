@@ -1,4 +1,4 @@
-package cluster
+package rollback
 
 import (
 	"errors"
@@ -9,11 +9,11 @@ import (
 	"github.com/onced/onced/internal/history"
 )
 
-// The rollbackChecker passes the posted evidence to history.Decide, and carries out the decision.
+// The Checker passes the posted evidence to history.Decide, and carries out the decision.
 
-// decideFromEvidence judges the evidence as it is now. It waits for no source. vouched says that a leader has
+// DecideFromEvidence judges the evidence as it is now. It waits for no source. vouched says that a leader has
 // committed an entry without this node, and accepts its data.
-func (c *rollbackChecker) decideFromEvidence(vouched bool) history.Decision {
+func (c *Checker) DecideFromEvidence(vouched bool) history.Decision {
 	self := c.id.Get()
 	e := history.Evidence{
 		NodeID: self.NodeID, Index: self.Progress, Running: c.host.RaftStarted(),
@@ -45,7 +45,7 @@ func otherVotersAreMajority(id identity.Identity) bool {
 }
 
 // rememberAndReturnRefusal returns the error of a decision to refuse, or else nil. It stores what later starts must remember.
-func (c *rollbackChecker) rememberAndReturnRefusal(d history.Decision) error {
+func (c *Checker) rememberAndReturnRefusal(d history.Decision) error {
 	if d.Action != history.Refuse {
 		return nil
 	}
@@ -66,8 +66,8 @@ func (c *rollbackChecker) rememberAndReturnRefusal(d history.Decision) error {
 
 // haltIfEvidenceShowsRollback stops a node that is open already, if what source has just posted refuses its data.
 // It returns the refusal.
-func (c *rollbackChecker) haltIfEvidenceShowsRollback(source string) error {
-	err := c.rememberAndReturnRefusal(c.decideFromEvidence(false))
+func (c *Checker) haltIfEvidenceShowsRollback(source string) error {
+	err := c.rememberAndReturnRefusal(c.DecideFromEvidence(false))
 	if err == nil {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package cluster
+package rollback
 
 import (
 	"context"
@@ -6,27 +6,27 @@ import (
 	"github.com/onced/onced/internal/history"
 )
 
-// What the tests of whole nodes, in package cluster, need to steer a rollbackChecker.
+// What the tests of whole nodes, in package cluster, need to steer a Checker.
 
 // FirstWitnessFile returns the path of the first external witness, and whether it has shown all that it can
 // about this start.
-func (c *rollbackChecker) FirstWitnessFile() (path string, finished bool) {
+func (c *Checker) FirstWitnessFile() (path string, finished bool) {
 	ext := c.externalWitnesses[0]
 	return ext.path, ext.hasFinishedRollbackCheck()
 }
 
 // SyncFirstWitnessFile checks the first external witness, and brings it up to date.
-func (c *rollbackChecker) SyncFirstWitnessFile(ctx context.Context) error {
+func (c *Checker) SyncFirstWitnessFile(ctx context.Context) error {
 	return c.syncExternalWitness(ctx, c.externalWitnesses[0], true)
 }
 
 // PauseFirstWitnessFile waits until the first external witness is not between a read and its write, and
 // keeps it so until resume is called.
-func (c *rollbackChecker) PauseFirstWitnessFile() (resume func()) {
+func (c *Checker) PauseFirstWitnessFile() (resume func()) {
 	ext := c.externalWitnesses[0]
 	ext.mu.Lock()
 	return ext.mu.Unlock
 }
 
 // Uptime returns when the node's cluster has run.
-func (c *rollbackChecker) Uptime() history.Uptime { return c.uptime.Get() }
+func (c *Checker) Uptime() history.Uptime { return c.uptime.Get() }

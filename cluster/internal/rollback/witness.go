@@ -1,4 +1,4 @@
-package cluster
+package rollback
 
 import (
 	"context"
@@ -25,12 +25,12 @@ const witnessFile = "witness.json"
 // writeWitnessEvery is the interval of the pings, which bring the indexes of the other nodes.
 const writeWitnessEvery = 2 * time.Second
 
-// logIndexWitness remembers how much of the log each node's disk has certainly had. It
+// Witness remembers how much of the log each node's disk has certainly had. It
 // counts only committed entries, which are never taken back. If a node returns with
 // less, its data is an old copy, or its disk has lost what it had confirmed. With
 // that node's vote the others could lose those entries, too, and keys would run
 // again.
-type logIndexWitness struct {
+type Witness struct {
 	path  string                           // of the file in the data directory; empty: there is none
 	saved map[string]witnessedDiskLogIndex // what that file has
 
@@ -46,8 +46,8 @@ type witnessedDiskLogIndex struct {
 
 // readWitness reads what this node knew when it stopped. An unreadable file counts
 // as empty: the other nodes have theirs.
-func readWitness(path string) (*logIndexWitness, error) {
-	w := &logIndexWitness{path: path, nodes: map[string]witnessedDiskLogIndex{}}
+func readWitness(path string) (*Witness, error) {
+	w := &Witness{path: path, nodes: map[string]witnessedDiskLogIndex{}}
 	if path == "" {
 		return w, nil
 	}
@@ -65,8 +65,8 @@ func readWitness(path string) (*logIndexWitness, error) {
 	return w, err
 }
 
-// recordNodeCommittedIndex stores that a disk has the log up to index, all of it committed.
-func (w *logIndexWitness) recordNodeCommittedIndex(id, instance string, index uint64) {
+// RecordNodeCommittedIndex stores that a disk has the log up to index, all of it committed.
+func (w *Witness) RecordNodeCommittedIndex(id, instance string, index uint64) {
 	if instance == "" || index == 0 {
 		return
 	}
@@ -78,17 +78,17 @@ func (w *logIndexWitness) recordNodeCommittedIndex(id, instance string, index ui
 }
 
 // mergeExternalWitnessEntries records what an external witness knows, unless it is about another disk than the one that is known.
-func (w *logIndexWitness) mergeExternalWitnessEntries(entries map[string]externalWitnessEntry) {
+func (w *Witness) mergeExternalWitnessEntries(entries map[string]externalWitnessEntry) {
 	known := w.copyIndexesByNode()
 	for id, disk := range entries {
 		if own, ok := known[id]; !ok || own.Instance == disk.Instance {
-			w.recordNodeCommittedIndex(id, disk.Instance, disk.Index)
+			w.RecordNodeCommittedIndex(id, disk.Instance, disk.Index)
 		}
 	}
 }
 
 // HighestIndexOfNode returns the highest index that a disk is known to have had.
-func (w *logIndexWitness) HighestIndexOfNode(id, instance string) uint64 {
+func (w *Witness) HighestIndexOfNode(id, instance string) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if known := w.nodes[id]; known.Instance == instance {
@@ -98,7 +98,7 @@ func (w *logIndexWitness) HighestIndexOfNode(id, instance string) uint64 {
 }
 
 // copyIndexesByNode returns all that the witness knows.
-func (w *logIndexWitness) copyIndexesByNode() map[string]witnessedDiskLogIndex {
+func (w *Witness) copyIndexesByNode() map[string]witnessedDiskLogIndex {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return maps.Clone(w.nodes)
@@ -107,7 +107,7 @@ func (w *logIndexWitness) copyIndexesByNode() map[string]witnessedDiskLogIndex {
 // save writes the file if something has changed. It does not sync: after a power
 // cut, the other nodes still know. It holds no lock while it writes, because the
 // file may be on a disk that hangs. Only one goroutine may call it.
-func (w *logIndexWitness) save() error {
+func (w *Witness) save() error {
 	nodes := w.copyIndexesByNode()
 	if w.path == "" || maps.Equal(nodes, w.saved) {
 		return nil
@@ -124,7 +124,7 @@ func (w *logIndexWitness) save() error {
 
 // openWitnesses reads what this node knew, and its witnesses outside the data directory. It refuses
 // data that is older, or of a cluster that was replaced.
-func (c *rollbackChecker) openWitnesses(ctx context.Context) error {
+func (c *Checker) openWitnesses(ctx context.Context) error {
 	path := ""
 	if c.cfg.WitnessFile == "" && c.cfg.DataDir != "" {
 		path = filepath.Join(c.cfg.DataDir, witnessFile)
@@ -147,7 +147,7 @@ func (c *rollbackChecker) openWitnesses(ctx context.Context) error {
 		c.localWitnessLoss = history.DetectLoss(had, self.Progress)
 	}
 	c.openExternalWitnesses(ctx, self)
-	return c.rememberAndReturnRefusal(c.decideFromEvidence(false))
+	return c.rememberAndReturnRefusal(c.DecideFromEvidence(false))
 }
 
 // isSoleFoundingMember reports whether nobody else can have written a backup of this cluster. A node
@@ -159,7 +159,7 @@ func isSoleFoundingMember(id identity.Identity) bool {
 // askPeersForObjections asks the other nodes, before this one takes part again, whether its
 // data is an old copy, or whether it was removed or superseded. It does not wait
 // for nodes that do not respond: a quorum is enough to go on.
-func (c *rollbackChecker) askPeersForObjections(ctx context.Context) error {
+func (c *Checker) askPeersForObjections(ctx context.Context) error {
 	members := c.id.Get().Members
 	proofs := make(chan string, len(members))
 	var asked sync.WaitGroup
@@ -190,7 +190,7 @@ func (c *rollbackChecker) askPeersForObjections(ctx context.Context) error {
 }
 
 // runLocalWitnessWriter keeps the witness file in the data directory up to date.
-func (c *rollbackChecker) runLocalWitnessWriter(ctx context.Context) {
+func (c *Checker) runLocalWitnessWriter(ctx context.Context) {
 	failed := false
 	for ended := false; !ended; {
 		ended = sleep.UntilBoundary(ctx, writeWitnessEvery) // saves once more at the end
@@ -207,16 +207,16 @@ func (c *rollbackChecker) runLocalWitnessWriter(ctx context.Context) {
 
 // recordIndexesInWitness records what this node has applied, and what its followers have
 // confirmed to it.
-func (c *rollbackChecker) recordIndexesInWitness() {
+func (c *Checker) recordIndexesInWitness() {
 	self := c.id.Get()
-	c.witness.recordNodeCommittedIndex(self.NodeID, self.Instance, c.host.AppliedIndex())
+	c.witness.RecordNodeCommittedIndex(self.NodeID, self.Instance, c.host.AppliedIndex())
 	for id, index := range c.host.Network().Followers().CommitIndexes() {
-		c.witness.recordNodeCommittedIndex(id, self.Instances[id], index)
+		c.witness.RecordNodeCommittedIndex(id, self.Instances[id], index)
 	}
 }
 
-// newOldCopyRefusal refuses data that is older than what the node had confirmed.
-func newOldCopyRefusal(id string, had, has uint64) *identity.Refusal {
+// NewOldCopyRefusal refuses data that is older than what the node had confirmed.
+func NewOldCopyRefusal(id string, had, has uint64) *identity.Refusal {
 	r := identity.NewFatalRefusal("%v. Put the newest data back, or let it join anew: "+
 		"onced node remove %s, empty its data directory, onced node add %[2]s=HOST. "+
 		"Without a majority of nodes with current data, run onced recover on one that has it",

@@ -1,4 +1,4 @@
-package cluster
+package rollback
 
 import (
 	"context"
@@ -25,7 +25,7 @@ const (
 )
 
 // updateUptime changes the uptime. It stores it if store is set, or if more than the time has changed.
-func (c *rollbackChecker) updateUptime(store bool, change func(history.Uptime) history.Uptime) {
+func (c *Checker) updateUptime(store bool, change func(history.Uptime) history.Uptime) {
 	c.uptimeMu.Lock()
 	defer c.uptimeMu.Unlock()
 	was := c.uptime.Get()
@@ -36,14 +36,14 @@ func (c *rollbackChecker) updateUptime(store bool, change func(history.Uptime) h
 	}
 }
 
-// recordDowntimeStart begins the pause that this start will end. lastEntry is the log time at which the data ends.
-func (c *rollbackChecker) recordDowntimeStart(lastEntry fsm.Time) {
+// RecordDowntimeStart begins the pause that this start will end. lastEntry is the log time at which the data ends.
+func (c *Checker) RecordDowntimeStart(lastEntry fsm.Time) {
 	last := lastEntry - c.id.Get().LogAhead
 	c.updateUptime(false, func(r history.Uptime) history.Uptime { return r.BeginPause(last) })
 }
 
 // trackUptimeWithQuorum records the times at which the node is with a majority.
-func (c *rollbackChecker) trackUptimeWithQuorum(ctx context.Context) {
+func (c *Checker) trackUptimeWithQuorum(ctx context.Context) {
 	seen, stored := time.Now(), time.Now()
 	for ended := false; !ended; {
 		every := time.Second
@@ -66,7 +66,7 @@ func (c *rollbackChecker) trackUptimeWithQuorum(ctx context.Context) {
 }
 
 // recordUptimeNow records that the node is with a majority now, and how far log time is ahead of its clock.
-func (c *rollbackChecker) recordUptimeNow() {
+func (c *Checker) recordUptimeNow() {
 	now := fsm.TimeOf(c.cfg.Wall())
 	c.updateUptime(false, func(r history.Uptime) history.Uptime { return r.RecordRunning(now) })
 	logTime, known := c.host.LogTime()
@@ -80,7 +80,7 @@ func (c *rollbackChecker) recordUptimeNow() {
 }
 
 // askPeersForUptime returns the uptime of the other members that respond.
-func (c *rollbackChecker) askPeersForUptime(ctx context.Context) []history.Uptime {
+func (c *Checker) askPeersForUptime(ctx context.Context) []history.Uptime {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 	defer cancel()
 	self := c.id.Get()
@@ -101,8 +101,8 @@ func (c *rollbackChecker) askPeersForUptime(ctx context.Context) []history.Uptim
 	return all
 }
 
-// uptimeForPeers returns the uptime for the reply to a hello, or nil without an archive. c may be nil.
-func (c *rollbackChecker) uptimeForPeers() *peerpb.Runs {
+// UptimeForPeers returns the uptime for the reply to a hello, or nil without an archive. c may be nil.
+func (c *Checker) UptimeForPeers() *peerpb.Runs {
 	if c == nil || !c.hasArchive() {
 		return nil
 	}
