@@ -42,15 +42,6 @@ func (n *Node) shouldBypassQueueOnFullDisk(p *proposal) bool {
 	return !slices.ContainsFunc(p.cmds, needsSpace) && n.describeFullDisks() != ""
 }
 
-// sendUnbatched sends p as a batch of its own, beside those that are under way.
-func (b *proposalBatcher) sendUnbatched(p *proposal) proposalOutcome {
-	if p.takeIfCallerStillWaits() {
-		batch := []*proposal{p}
-		deliverBatchOutcome(batch, b.send(p.ctx, batch).wait())
-	}
-	return p.out
-}
-
 // BackupMustEnd returns an error if a running backup keeps deleted data on a disk that is low on space.
 func (n *Node) BackupMustEnd() error {
 	space := n.diskSpace()

@@ -132,7 +132,7 @@ func (fc *faultyCluster) keepEntriesOverlapping() (stop func()) {
 
 func assertEntriesOverlapped(t testing.TB, leader *Node) {
 	t.Helper()
-	if leader.entryWindow.overlapped.Load() == 0 {
+	if leader.entryWindow.Overlapped() == 0 {
 		t.Errorf("no entries of %s have overlapped", leader.ID())
 	}
 }

@@ -213,12 +213,12 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 
 	counter("onced_leader_changes_total", n.leader.changes.Load())
 	counter("onced_log_entries_total", n.entries.Load())
-	counter("onced_overlapping_entries_total", n.entryWindow.overlapped.Load())
+	counter("onced_overlapping_entries_total", n.entryWindow.Overlapped())
 	counter("onced_log_commands_total", n.commands.Load())
 	counter("onced_abandoned_entries_total", n.abandoned.Load())
 	counter("onced_forwarded_total", n.forwarded.Load())
 	counter("onced_local_answers_total", n.localResponses.Load())
-	gauge("onced_waiting_commands", float64(n.entryBatcher.queue.queuedCommands()+n.forwardBatcher.queue.queuedCommands()))
+	gauge("onced_waiting_commands", float64(n.entryBatcher.QueuedCommands()+n.forwardBatcher.QueuedCommands()))
 	gauge("onced_parked_calls", float64(n.fsm.KeyWaiters().Parked()))
 
 	logBytes, stateBytes := n.Sizes()

@@ -21,11 +21,8 @@ import (
 // commands do not count: while its log is blocked, it adds a probe now and then.
 func (c *testCluster) waitUntilQueued(n *Node, commands int) {
 	c.t.Helper()
-	q := n.entryBatcher.queue
 	c.eventually(fmt.Sprintf("%d commands are queued", commands), func() error {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		if queued := q.others.findChild("default").queuedWeight(); queued < commands {
+		if queued := n.entryBatcher.QueuedClaims("default"); queued < commands {
 			return fmt.Errorf("%d are", queued)
 		}
 		return nil
@@ -133,8 +130,8 @@ func testAFullProposalQueueRefusesCallsAsOverloaded(t *testing.T) {
 // interceptEntriesWithKey lets decide stand in for the leader in each batch that has the key. try counts from 1.
 func interceptEntriesWithKey(leader *Node, key string, decide func(try int, batch []*proposal) proposalOutcome) {
 	synctest.Wait()
-	send, try := leader.entryBatcher.send, 0
-	leader.entryBatcher.send = func(ctx context.Context, batch []*proposal) pendingOutcome {
+	send, try := leader.entryBatcher.Send, 0
+	leader.entryBatcher.Send = func(ctx context.Context, batch []*proposal) pendingOutcome {
 		if !slices.ContainsFunc(commandsOfBatch(batch), func(c *fsm.Command) bool { return c.Key == key }) {
 			return send(ctx, batch)
 		}
@@ -266,4 +263,15 @@ func TestACallThatTimesOutIsRejectedOnlyIfNoBatchHasTakenIt(t *testing.T) {
 			t.Errorf("retry of the rejected call: %v %s, want reserved", r.Outcome, r.Code)
 		}
 	})
+}
+
+// The key would stay claimed, and nobody would work on it.
+func TestAProposalWhoseCallerHasHungUpGetsIntoNoBatch(t *testing.T) {
+	t.Parallel()
+	ctx, hangUp := context.WithCancel(t.Context())
+	p := newProposal(ctx, []*fsm.Command{reserveCmd("order")})
+	hangUp()
+	if taken := p.takeIfCallerStillWaits(); taken || p.out.fate != rejected || !errors.Is(p.out.err, errHungUp) {
+		t.Errorf("taken = %t, with the outcome %+v; want it rejected because the caller has hung up", taken, p.out)
+	}
 }

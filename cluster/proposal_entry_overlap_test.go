@@ -88,9 +88,9 @@ func TestEntriesOverlapOnlyBetweenDistantNodesFromTheirFeatureLevel(t *testing.T
 		expectOverlap := func(when string, want bool) {
 			t.Helper()
 			leader := fc.nodes[fc.leaderIndex()]
-			before := leader.entryWindow.overlapped.Load()
+			before := leader.entryWindow.Overlapped()
 			fc.slowestOfSteadyReserves(fc.leaderIndex(), 30, time.Millisecond)
-			if got := leader.entryWindow.overlapped.Load() > before; got != want {
+			if got := leader.entryWindow.Overlapped() > before; got != want {
 				t.Errorf("%s: entries overlap = %t, want %t", when, got, want)
 			}
 		}
@@ -332,9 +332,9 @@ func TestAStallOfTheFollowersPilesNothingUpAndEndsAtOnce(t *testing.T) {
 			fc.faults[fc.nthFollowerIndex(k)].syncDelay.Store(int64(stall))
 		}
 		sent := sendOneByOne(t.Context(), leader, reservesOfKeys("order", 60)...)
-		if got := uncommittedEntries(leader); got > storage.MaxEntriesUnderWay || leader.entryBatcher.queue.queuedCommands() < 20 {
+		if got := uncommittedEntries(leader); got > storage.MaxEntriesUnderWay || leader.entryBatcher.QueuedCommands() < 20 {
 			t.Errorf("%d entries are under way, and %d calls are queued; want a window, and the rest",
-				got, leader.entryBatcher.queue.queuedCommands())
+				got, leader.entryBatcher.QueuedCommands())
 		}
 
 		for i := range fc.faults {

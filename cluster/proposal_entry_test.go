@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"time"
@@ -43,17 +42,6 @@ func TestAStrongReadGetsAnEntryEvenIfEveryCommandBesideItIsRefused(t *testing.T)
 		fc.faults[fc.leader].freeBytes.Store(1 << 29)
 		check("little free space", fsm.Basis{})
 	})
-}
-
-// The key would stay claimed, and nobody would work on it.
-func TestAProposalWhoseCallerHasHungUpGetsIntoNoBatch(t *testing.T) {
-	t.Parallel()
-	ctx, hangUp := context.WithCancel(t.Context())
-	p := newProposal(ctx, []*fsm.Command{reserveCmd("order")})
-	hangUp()
-	if taken := p.takeIfCallerStillWaits(); taken || p.out.fate != rejected || !errors.Is(p.out.err, errHungUp) {
-		t.Errorf("taken = %t, with the outcome %+v; want it rejected because the caller has hung up", taken, p.out)
-	}
 }
 
 // Only this node's wall clock would set log time, however wrong it is.

@@ -242,3 +242,40 @@ func (n *Node) fillOmittedResponsesLocally(ctx context.Context, o proposalOutcom
 	}
 	return o
 }
+
+// forwardBatch sends a follower's batch to the leader in one message. It waits for
+// the reply until the latest deadline of the batch's callers.
+func (n *Node) forwardBatch(ctx context.Context, batch []*proposal) proposalOutcome {
+	var until time.Time
+	for _, p := range batch {
+		if d, ok := p.ctx.Deadline(); ok && d.After(until) {
+			until = d
+		}
+	}
+	if until.IsZero() {
+		until = time.Now().Add(defaultCallTimeout)
+	}
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+
+	cmds := commandsOfBatch(batch)
+	budget := fsm.Micros(time.Until(until))
+	readers := slices.ContainsFunc(batch, func(p *proposal) bool { return len(p.cmds) == 0 })
+	req := &peerpb.Request{
+		Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{Commands: cmds, Fence: readers, BudgetUs: budget}},
+	}
+	if len(cmds) == 0 {
+		req.Body = &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: budget}}
+	} else {
+		req.GetPropose().Bases = credentialBasesOfBatch(batch)
+	}
+
+	o := n.forwardToLeader(ctx, req)
+	if o.fate == committed && len(cmds) > 0 && len(o.decision.Results) != len(cmds) {
+		return proposalOutcome{
+			fate: indeterminate,
+			err:  fmt.Errorf("the leader answered %d of %d commands", len(o.decision.Results), len(cmds)),
+		}
+	}
+	return o
+}

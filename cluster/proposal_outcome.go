@@ -51,21 +51,14 @@ func (p pendingOutcome) withResultsAt(positions []int, all []fsm.Result) pending
 	}
 }
 
-// Why a proposal was rejected or is indeterminate. These errors stay inside this
-// package; callers get an *idem.Error.
+// Why a proposal was rejected or is indeterminate. These errors stay inside the
+// cluster; callers get an *idem.Error.
 var (
-	errNotLeader       = errors.New("this node does not lead")
-	errNoLeader        = errors.New("no leader is known")
-	errNotReady        = errors.New("the leader has not yet applied an entry of its own term")
 	errOverloaded      = errors.New("the propose queue is full")
-	errClosing         = errors.New("the node is stopping")
-	errStarting        = errors.New("the node has not joined the others yet")
 	errLate            = errors.New("the call's deadline passed before it was proposed")
 	errNoResponse      = errors.New("no response before the deadline")
 	errHungUp          = errors.New("the client closed the connection")
 	errLeaderWasPaused = errors.New("the leader was paused while the call waited there")
-	errTermChanged     = errors.New("an election took place while the call waited at the leader")
-	errNoClock         = errors.New("the wall clocks of a majority are not known or trusted yet")
 )
 
 // commitStatusOfRaftError says what an error of raft's Apply, or of its future, means for the
@@ -122,6 +115,7 @@ func newUnavailableError(f proposalCommitStatus, cause error) *idem.Error {
 	return e
 }
 
+// newOverloadedError returns the error for a call that a full queue has refused.
 func newOverloadedError() *idem.Error {
 	return &idem.Error{
 		Code: idem.CodeOverloaded, Applied: idem.AppliedNo, RetryAfter: retryAfter,

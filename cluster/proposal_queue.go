@@ -82,6 +82,7 @@ func countLeadingOutcomesAndRenewals(cmds []*fsm.Command) int {
 	return len(cmds)
 }
 
+// isOutcomeOrRenewal reports whether c settles a claim or extends its lease.
 func isOutcomeOrRenewal(c *fsm.Command) bool {
 	switch c.Op {
 	case fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_EXTEND:

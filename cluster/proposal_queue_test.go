@@ -238,3 +238,46 @@ func TestTheProposalQueueIsBoundedInBytes(t *testing.T) {
 		t.Errorf("the queue accepted %d bytes before it refused, want 64 MiB", held)
 	}
 }
+
+// BenchmarkQueueWithFewCallers pushes and takes a claim and an outcome, as a node with few callers does.
+func BenchmarkQueueWithFewCallers(b *testing.B) {
+	proposals := []*proposal{reserveProposal(b.Context(), "order-1"), newProposal(b.Context(), []*fsm.Command{commitCmd("order-2", 1)})}
+	q := newFairProposalQueue(maxQueuedCommands)
+	var batch []*proposal
+	b.ReportAllocs()
+	for b.Loop() {
+		for _, p := range proposals {
+			p.state.Store(proposalWaiting)
+			q.push(p)
+			batch = q.takeBatch(batch[:0], maxEntryCommands, maxEntryBytes)
+		}
+	}
+}
+
+// BenchmarkQueue pushes and takes proposals, a batch at a time.
+func BenchmarkQueue(b *testing.B) {
+	for _, storm := range []bool{false, true} {
+		b.Run(fmt.Sprintf("samekey=%t", storm), func(b *testing.B) {
+			var proposals []*proposal
+			for i := range 256 {
+				key := "storm-key"
+				if !storm {
+					key = fmt.Sprint("calm-key-", i)
+				}
+				proposals = append(proposals, reserveProposal(context.Background(), key))
+			}
+			q := newFairProposalQueue(maxQueuedCommands)
+			var batch []*proposal
+			b.ReportAllocs()
+			for i := 0; i < b.N; i += len(proposals) {
+				for _, p := range proposals {
+					p.state.Store(proposalWaiting)
+					q.push(p)
+				}
+				for q.queuedCommands() > 0 {
+					batch = q.takeBatch(batch[:0], maxEntryCommands, maxEntryBytes)
+				}
+			}
+		})
+	}
+}

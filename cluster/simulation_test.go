@@ -402,7 +402,7 @@ func (s *simCluster) stopNode(x *simNode, graceful bool) {
 	cancel()
 	s.mu.Lock()
 	x.node = nil
-	s.overlapped += n.entryWindow.overlapped.Load()
+	s.overlapped += n.entryWindow.Overlapped()
 	s.mu.Unlock()
 }
 

@@ -21,9 +21,9 @@ func (s *simCluster) injectFaultsBetweenZones() {
 
 	s.placeNodesInZones(func(_, _ *simNode) time.Duration { return time.Millisecond })
 	window := s.awaitLeader().node.entryWindow
-	before := window.overlapped.Load()
+	before := window.Overlapped()
 	time.Sleep(s.pace)
-	s.zonesSeen.overlap = s.zonesSeen.overlap || window.overlapped.Load() > before
+	s.zonesSeen.overlap = s.zonesSeen.overlap || window.Overlapped() > before
 	s.injectRandomFault()
 
 	leader := s.awaitLeader()
