@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -114,7 +115,7 @@ func BenchmarkLocalReplay(b *testing.B) {
 // BenchmarkForwardedBatchEncoding encodes and decodes the messages between a follower and the leader
 // about a full batch. One operation is one command there and back.
 func BenchmarkForwardedBatchEncoding(b *testing.B) {
-	for _, size := range []int{1, 32, maxForwardCommands} {
+	for _, size := range []int{1, 32, proposal.MaxForwardCommands} {
 		b.Run(fmt.Sprintf("commands=%d", size), func(b *testing.B) {
 			req := &peerpb.Propose{BudgetUs: 5_000_000}
 			d := &fsm.Decision{Index: 1 << 20, Time: 1 << 50}
@@ -147,7 +148,7 @@ func BenchmarkForwardedBatchEncoding(b *testing.B) {
 				if err := transport.ReadFrame(bytes.NewReader(frame), &resp, transport.MaxFrame); err != nil {
 					b.Fatal(err)
 				}
-				if o := outcomeFromLeaderResponse(&resp); len(o.decision.Results) != size {
+				if o := outcomeFromLeaderResponse(&resp); len(o.Decision.Results) != size {
 					b.Fatalf("decoded outcome = %+v, want %d results", o, size)
 				}
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/identity"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -203,24 +204,24 @@ func (n *Node) Credentials() *fsm.Credentials { return n.fsm.Credentials() }
 // there is no admin. The caller must lead and have applied an entry of its own
 // term: then it knows all earlier decisions. The last admin can never be removed,
 // so a first token that was removed does not come back.
-func (n *Node) createFirstAdmin(ctx context.Context) proposalCommitStatus {
+func (n *Node) createFirstAdmin(ctx context.Context) proposal.Fate {
 	if len(n.cfg.FirstToken) == 0 || n.Credentials().HasAdmin() {
-		return committed
+		return proposal.Committed
 	}
 	commands := []*fsm.Command{n.newFirstAdminCommand()}
 	if n.checkCommandsFeatureLevel(commands) != nil {
-		return committed // not yet: the cluster's feature level has no credentials
+		return proposal.Committed // not yet: the cluster's feature level has no credentials
 	}
-	o := n.stampAndAppendEntry(ctx, &fsm.Entry{Commands: commands}).wait()
-	if o.fate != committed {
-		return o.fate
+	o := n.stampAndAppendEntry(ctx, &fsm.Entry{Commands: commands}).Wait()
+	if o.Fate != proposal.Committed {
+		return o.Fate
 	}
-	for _, r := range o.decision.Results {
+	for _, r := range o.Decision.Results {
 		if r.Code != "" {
 			n.log.Error("cannot create the first admin", "cause", r.Detail)
 		}
 	}
-	return committed
+	return proposal.Committed
 }
 
 func (n *Node) newFirstAdminCommand() *fsm.Command {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 )
@@ -37,9 +38,9 @@ func (n *Node) fullDiskErrorOr(cause error) error {
 
 // shouldBypassQueueOnFullDisk reports whether p gets an entry or a message of its own. The batches that are
 // under way may be waiting for free space, and followers take them along with this one.
-func (n *Node) shouldBypassQueueOnFullDisk(p *proposal) bool {
+func (n *Node) shouldBypassQueueOnFullDisk(p *proposal.Proposal) bool {
 	needsSpace := func(c *fsm.Command) bool { return !storage.PassesFullDisk(c) }
-	return !slices.ContainsFunc(p.cmds, needsSpace) && n.describeFullDisks() != ""
+	return !slices.ContainsFunc(p.Commands, needsSpace) && n.describeFullDisks() != ""
 }
 
 // BackupMustEnd returns an error if a running backup keeps deleted data on a disk that is low on space.

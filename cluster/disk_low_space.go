@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -102,14 +103,14 @@ func isForgetStep(c *fsm.Command) bool { return c.GetOp() == fsmpb.Op_OP_FORGET 
 // appendBatchRefusingNewClaims is appendBatch while the disks of the nodes in short are nearly full.
 // All earlier entries are applied (entryGoesAlone), so the state says which commands would add records.
 // Once the disks are full, it refuses every command that a full disk would not store.
-func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, batch []*proposal, short string) pendingOutcome {
-	cmds := commandsOfBatch(batch)
+func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, batch []*proposal.Proposal, short string) proposal.Pending {
+	cmds := proposal.CommandsOfBatch(batch)
 	d := &fsm.Decision{Results: make([]fsm.Result, len(cmds))}
 	e := &fsm.Entry{LeaseTerm: term}
 	var positions []int
 
 	refusal := fsm.Result{
-		Code: idem.CodeUnavailable, RetryAfter: retryAfter,
+		Code: idem.CodeUnavailable, RetryAfter: proposal.RetryAfter,
 		Detail: "the disk is nearly full on " + short + ": " +
 			"new keys are refused until records expire or space is freed; commits and replays go on",
 	}
@@ -127,7 +128,7 @@ func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 				d.Results[i] = refusal
 			} else if forgetMustWait && isForgetStep(c) {
 				d.Results[i] = fsm.Result{
-					Code: idem.CodeUnavailable, RetryAfter: retryAfter,
+					Code: idem.CodeUnavailable, RetryAfter: proposal.RetryAfter,
 					Detail: "the disk is nearly full on " + short + ", and the space of the keys that were just forgotten " +
 						"is not free yet: retry, and if this lasts, free some space there first",
 				}
@@ -138,10 +139,10 @@ func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 	})
 
 	if len(positions) == 0 {
-		if !slices.ContainsFunc(batch, (*proposal).includesStrongRead) {
-			return atOnce(proposalOutcome{fate: committed, decision: d})
+		if !slices.ContainsFunc(batch, (*proposal.Proposal).IncludesStrongRead) {
+			return proposal.AtOnce(proposal.Outcome{Fate: proposal.Committed, Decision: d})
 		}
 		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_TICK}} // strong reads need an entry
 	}
-	return n.stampAndAppendEntry(ctx, e).withResultsAt(positions, d.Results)
+	return n.stampAndAppendEntry(ctx, e).WithResultsAt(positions, d.Results)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/sleep"
 )
@@ -26,7 +27,7 @@ func (n *Node) runLogTruncation(ctx context.Context) {
 		n.store.MeasureCompaction()
 		n.retainLogForPeersAndArchive()
 		var unmarked error // raft has logged it
-		err := n.store.BoundLog(n.diskSpace(), func() { unmarked = awaitFuture(ctx, n.raft.Load().Snapshot()) })
+		err := n.store.BoundLog(n.diskSpace(), func() { unmarked = proposal.AwaitFuture(ctx, n.raft.Load().Snapshot()) })
 		if err != nil {
 			n.log.Warn("cannot truncate the Raft log", "error", err)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/sleep"
@@ -94,7 +95,7 @@ func (n *Node) runExpirySweeps(ctx context.Context) {
 
 			began := time.Now()
 			o := n.proposeOnce(ctx, sweep)
-			if o.fate != committed || !o.decision.Results[0].More {
+			if o.Fate != proposal.Committed || !o.Decision.Results[0].More {
 				break // the rest is tried again next time
 			}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/identity"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/encryption"
@@ -113,7 +114,7 @@ func (fc *faultyCluster) keepEntriesOverlapping() (stop func()) {
 	var all sync.WaitGroup
 	burst := func() {
 		for range 3 {
-			all.Go(func() { leader.entryBatcher.submit(ctx, newProposal(ctx, nil)) })
+			all.Go(func() { leader.entryBatcher.Submit(ctx, proposal.New(ctx, nil)) })
 			time.Sleep(2 * time.Millisecond)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/events"
@@ -36,7 +37,7 @@ func classifyLeaderProbeFailure(cause error) health.ProbeFailure {
 	switch {
 	case errors.Is(cause, transport.ErrNotSent):
 		return health.NoConnection
-	case errors.Is(cause, errOverloaded):
+	case errors.Is(cause, proposal.ErrOverloaded):
 		return health.Overloaded
 	case errors.Is(cause, errNotReady), errors.Is(cause, errNotLeader):
 		return health.Refused
@@ -141,7 +142,7 @@ func (n *Node) dropLeader(j *health.LeaderJudge, agreed []string) {
 	by := strings.Join(agreed, ", ")
 	n.log.Warn("dropping the leader, so that another is elected",
 		"leader", c.Leader, "term", c.Term, "reason", c.Why, "agreed", by,
-		"error", cmp.Or(j.LastProbeError(), errNoResponse))
+		"error", cmp.Or(j.LastProbeError(), proposal.ErrNoResponse))
 	n.recordEvent(events.LeaderDropped, c.Leader+" is dropped as leader by "+by+": "+c.Why)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -59,7 +60,7 @@ func TestALeaderThatHangsIsDropped(t *testing.T) {
 func refuseForwardedCalls(n *Node) {
 	n.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
 		if req.GetPropose() != nil || req.GetFence() != nil {
-			return transport.NewRefusalResponse(peerpb.Refusal_OVERLOADED, errOverloaded.Error())
+			return transport.NewRefusalResponse(peerpb.Refusal_OVERLOADED, proposal.ErrOverloaded.Error())
 		}
 		return n.servePeerRequest(ctx, from, req)
 	})
@@ -260,9 +261,9 @@ func TestAReplayFromMemoryIsNotCountedAsWriteProgress(t *testing.T) {
 		fc.awaitSameState()
 		n := fc.nodes[fc.nthFollowerIndex(1)]
 		o := n.proposeOnce(t.Context(), []*fsm.Command{reserveCmd("old")})
-		if o.fate != committed || n.writeProgress.pendingDuration() == 0 {
+		if o.Fate != proposal.Committed || n.writeProgress.pendingDuration() == 0 {
 			t.Errorf("forwarded replay: status %v, %v, waiting for a write for %v; want committed, and still waiting",
-				o.fate, o.err, n.writeProgress.pendingDuration())
+				o.Fate, o.Err, n.writeProgress.pendingDuration())
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
@@ -33,7 +34,7 @@ type lateOutcomeTracker struct {
 func (t *lateOutcomeTracker) recordCall(began time.Time, cmds []*fsm.Command, d *fsm.Decision, err error) {
 	slow := time.Since(began) >= outcomeLateAfter
 	for i, c := range cmds {
-		if isOutcomeOrRenewal(c) && (slow || isUndecided(err) || err == nil && d.Results[i].Code == idem.CodeUnavailable) {
+		if proposal.IsOutcomeOrRenewal(c) && (slow || isUndecided(err) || err == nil && d.Results[i].Code == idem.CodeUnavailable) {
 			t.recordLateCall(began)
 			return
 		}

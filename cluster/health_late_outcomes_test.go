@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
@@ -32,11 +33,11 @@ func TestOnlyOutcomesThatAreLateForTenSecondsCauseAWarning(t *testing.T) {
 		"quick commits":              {call{commit, time.Second, decided, nil}, time.Second, 0},
 		"slow commits":               {call{commit, 2 * time.Second, decided, nil}, 0, 5},
 		"one very slow commit":       {call{commit, 10 * time.Second, decided, nil}, 0, 1},
-		"commits that time out":      {call{commit, time.Second, nil, newUnavailableError(indeterminate, errNoResponse)}, 0, 10},
-		"commits that are refused":   {call{commit, 0, nil, newOverloadedError()}, 5 * time.Second, 3},
-		"a failure now and then":     {call{commit, 5 * time.Second, nil, newOverloadedError()}, 6 * time.Second, 0},
+		"commits that time out":      {call{commit, time.Second, nil, proposal.NewUnavailableError(proposal.Indeterminate, proposal.ErrNoResponse)}, 0, 10},
+		"commits that are refused":   {call{commit, 0, nil, proposal.NewOverloadedError()}, 5 * time.Second, 3},
+		"a failure now and then":     {call{commit, 5 * time.Second, nil, proposal.NewOverloadedError()}, 6 * time.Second, 0},
 		"commits that are too large": {call{commit, 0, nil, &idem.Error{Code: idem.CodeRequestTooLarge}}, time.Second, 0},
-		"claims that are refused":    {call{reserve, 3 * time.Second, nil, newOverloadedError()}, 0, 0},
+		"claims that are refused":    {call{reserve, 3 * time.Second, nil, proposal.NewOverloadedError()}, 0, 0},
 		"a commit fails in a list":   {call{both, time.Second, []fsm.Result{{}, unavailable}, nil}, 0, 10},
 		"a claim fails in a list":    {call{both, time.Second, []fsm.Result{unavailable, {}}, nil}, 0, 0},
 	} {

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/sleep"
@@ -171,7 +172,7 @@ func (n *Node) probeLeaderWithEmptyEntry(ctx context.Context, to health.LeaderTe
 	if to.Leader == "" {
 		_, _, changed := n.leader.current()
 		// The next leader is tried at once, so that this node is ready with it.
-		if n.proposeOnce(ctx, nil).fate != committed &&
+		if n.proposeOnce(ctx, nil).Fate != proposal.Committed &&
 			n.sleepOrUntilLeaderChange(ctx, progressEvery, changed) && isClosed(changed) {
 			n.proposeOnce(ctx, nil)
 		}
@@ -189,9 +190,9 @@ func (n *Node) probeLeaderWithEmptyEntry(ctx context.Context, to health.LeaderTe
 	o := n.forwardToLeader(ctx, &peerpb.Request{
 		Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(stalledAfter)}},
 	})
-	if o.fate != committed {
+	if o.Fate != proposal.Committed {
 		select {
-		case failures <- failedLeaderProbe{to, o.err}:
+		case failures <- failedLeaderProbe{to, o.Err}:
 		default:
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -77,7 +78,7 @@ func (n *Node) transferLeadership(ctx context.Context, choose nextLeaderChooser)
 		n.recordEvent(events.LeaderDropped, n.cfg.NodeID+" hands over leadership: "+why)
 	}
 	n.leader.former.add(string(to.ID)) // it may fail before any node has heard from it
-	if err := awaitFuture(ctx, n.raft.Load().LeadershipTransferToServer(to.ID, to.Address)); err != nil {
+	if err := proposal.AwaitFuture(ctx, n.raft.Load().LeadershipTransferToServer(to.ID, to.Address)); err != nil {
 		n.writeProgress.markWritePending() // raft may still reject writes
 		return startedTransferError{fmt.Errorf("the leadership transfer to %s was not confirmed, and may still happen: %w", to.ID, err)}
 	}
@@ -133,12 +134,12 @@ func (n *Node) whyTransferCandidateWasSkipped(id string) string {
 func (n *Node) commitEmptyEntry(ctx context.Context) (uint64, error) {
 	for {
 		n.waitUntilLeaderReady(ctx)
-		o := n.entryBatcher.submit(ctx, newProposal(ctx, nil))
-		if o.fate == committed {
-			return o.decision.Index, nil
+		o := n.entryBatcher.Submit(ctx, proposal.New(ctx, nil))
+		if o.Fate == proposal.Committed {
+			return o.Decision.Index, nil
 		}
-		if !errors.Is(o.err, errOverloaded) || sleep.For(ctx, time.Millisecond) != nil {
-			return 0, o.err
+		if !errors.Is(o.Err, proposal.ErrOverloaded) || sleep.For(ctx, time.Millisecond) != nil {
+			return 0, o.Err
 		}
 	}
 }
@@ -192,7 +193,7 @@ func (n *Node) MoveLeader(ctx context.Context, basis fsm.Basis, to string) error
 	if addr == "" || addr == n.cfg.PeerAdvertise {
 		return leaderMoveError(idem.AppliedNo, n.whyUnavailable().Error())
 	}
-	lead := &peerpb.Lead{To: to, Basis: credentialBasisToProto(basis, 0)}
+	lead := &peerpb.Lead{To: to, Basis: proposal.BasisToProto(basis, 0)}
 	resp, err := n.net.Call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: lead}})
 	switch {
 	case errors.Is(err, transport.ErrNotSent):

@@ -13,6 +13,7 @@ import (
 
 	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/internal/identity"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
@@ -110,9 +111,9 @@ func (n *Node) removeMember(ctx context.Context, x *fsmpb.NodeState, servers []r
 		if x.Wish == fsmpb.NodeWish_NODE_WISH_OUT {
 			return false, nil
 		}
-		return true, n.entryBatcher.submit(ctx, newProposal(ctx, []*fsm.Command{{
+		return true, n.entryBatcher.Submit(ctx, proposal.New(ctx, []*fsm.Command{{
 			Op: fsmpb.Op_OP_NODE_WISH, Node: &fsmpb.Node{Id: id}, Wish: fsmpb.NodeWish_NODE_WISH_OUT,
-		}})).err
+		}})).Err
 	}
 	rest := slices.Delete(slices.Clone(servers), i, i+1)
 	if !n.probeVotersForQuorum(ctx, rest) {
@@ -124,7 +125,7 @@ func (n *Node) removeMember(ctx context.Context, x *fsmpb.NodeState, servers []r
 		}
 		return false, nil
 	}
-	return true, awaitFuture(ctx, n.raft.Load().RemoveServer(raft.ServerID(id), 0, memberStepTimeout))
+	return true, proposal.AwaitFuture(ctx, n.raft.Load().RemoveServer(raft.ServerID(id), 0, memberStepTimeout))
 }
 
 // addOrPromoteMember adds a node that has joined to raft's configuration. It starts as a
@@ -132,7 +133,7 @@ func (n *Node) removeMember(ctx context.Context, x *fsmpb.NodeState, servers []r
 func (n *Node) addOrPromoteMember(ctx context.Context, x *fsmpb.NodeState, servers []raft.Server) (did bool, err error) {
 	i := positionOfRaftServer(servers, x.Node.Id)
 	if i < 0 {
-		return true, awaitFuture(ctx, n.raft.Load().AddNonvoter(
+		return true, proposal.AwaitFuture(ctx, n.raft.Load().AddNonvoter(
 			raft.ServerID(x.Node.Id), raft.ServerAddress(x.Node.PeerAddress), 0, memberStepTimeout))
 	}
 	s := servers[i]
@@ -148,7 +149,7 @@ func (n *Node) addOrPromoteMember(ctx context.Context, x *fsmpb.NodeState, serve
 	if !n.probeVotersForQuorum(ctx, with) {
 		return false, nil
 	}
-	return true, awaitFuture(ctx, n.raft.Load().AddVoter(s.ID, s.Address, 0, memberStepTimeout))
+	return true, proposal.AwaitFuture(ctx, n.raft.Load().AddVoter(s.ID, s.Address, 0, memberStepTimeout))
 }
 
 // updateMovedMemberAddress updates the address of a node that has come back at another one.
@@ -169,7 +170,7 @@ func (n *Node) updateMovedMemberAddress(ctx context.Context, servers []raft.Serv
 		}
 		n.log.Info("a node has another address", "id", s.ID, "from", s.Address, "to", at)
 		// For a voter, this changes only the address.
-		return true, awaitFuture(ctx, n.raft.Load().AddNonvoter(s.ID, raft.ServerAddress(at), 0, memberStepTimeout))
+		return true, proposal.AwaitFuture(ctx, n.raft.Load().AddNonvoter(s.ID, raft.ServerAddress(at), 0, memberStepTimeout))
 	}
 	return false, nil
 }

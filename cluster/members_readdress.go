@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/identity"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/idem"
 )
@@ -147,7 +148,7 @@ func (n *Node) commitReaddressedMembers(ctx context.Context, servers []raft.Serv
 		return false, nil
 	}
 	// For a member, this changes nothing.
-	if err := awaitFuture(ctx, n.raft.Load().AddNonvoter(servers[0].ID, servers[0].Address, 0, memberStepTimeout)); err != nil {
+	if err := proposal.AwaitFuture(ctx, n.raft.Load().AddNonvoter(servers[0].ID, servers[0].Address, 0, memberStepTimeout)); err != nil {
 		return true, err
 	}
 	return true, n.id.Update(func(id *identity.Identity) { id.Readdressed.Logged = true })

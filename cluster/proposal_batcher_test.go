@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
@@ -128,15 +129,15 @@ func testAFullProposalQueueRefusesCallsAsOverloaded(t *testing.T) {
 }
 
 // interceptEntriesWithKey lets decide stand in for the leader in each batch that has the key. try counts from 1.
-func interceptEntriesWithKey(leader *Node, key string, decide func(try int, batch []*proposal) proposalOutcome) {
+func interceptEntriesWithKey(leader *Node, key string, decide func(try int, batch []*proposal.Proposal) proposal.Outcome) {
 	synctest.Wait()
 	send, try := leader.entryBatcher.Send, 0
-	leader.entryBatcher.Send = func(ctx context.Context, batch []*proposal) pendingOutcome {
-		if !slices.ContainsFunc(commandsOfBatch(batch), func(c *fsm.Command) bool { return c.Key == key }) {
+	leader.entryBatcher.Send = func(ctx context.Context, batch []*proposal.Proposal) proposal.Pending {
+		if !slices.ContainsFunc(proposal.CommandsOfBatch(batch), func(c *fsm.Command) bool { return c.Key == key }) {
 			return send(ctx, batch)
 		}
 		try++
-		return atOnce(decide(try, batch))
+		return proposal.AtOnce(decide(try, batch))
 	}
 }
 
@@ -171,11 +172,11 @@ func TestALeaseFromAnEntryOfAnotherTermLastsInFull(t *testing.T) {
 				}
 			}
 			time.Sleep(3 * time.Second) // idle time, which no entry has counted
-			interceptEntriesWithKey(leader, call.key, func(try int, batch []*proposal) proposalOutcome {
+			interceptEntriesWithKey(leader, call.key, func(try int, batch []*proposal.Proposal) proposal.Outcome {
 				if try > 1 {
-					return leader.appendBatch(t.Context(), batch).wait()
+					return leader.appendBatch(t.Context(), batch).Wait()
 				}
-				return leader.stampAndAppendEntry(t.Context(), &fsm.Entry{LeaseTerm: call.term, Commands: commandsOfBatch(batch)}).wait()
+				return leader.stampAndAppendEntry(t.Context(), &fsm.Entry{LeaseTerm: call.term, Commands: proposal.CommandsOfBatch(batch)}).Wait()
 			})
 
 			sent := time.Now()
@@ -197,13 +198,13 @@ func TestOnlyLeasesMakeAnEntryOfAnotherTermIndeterminate(t *testing.T) {
 		n := startTestCluster(t, 1, "", nil).nodes[0]
 		claim, _ := mustPropose(t, n, reserveCmd("first-key"))
 		e := &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_TICK}, commitCmd("first-key", claim.Record.Token)}}
-		if o := n.stampAndAppendEntry(t.Context(), e).wait(); o.fate != committed {
-			t.Errorf("a tick and a commit: error = %v, want them committed", o.err)
+		if o := n.stampAndAppendEntry(t.Context(), e).Wait(); o.Fate != proposal.Committed {
+			t.Errorf("a tick and a commit: error = %v, want them committed", o.Err)
 		}
 
 		e.Commands = append(e.Commands, reserveCmd("second-key"))
-		if o := n.stampAndAppendEntry(t.Context(), e).wait(); o.fate != indeterminate {
-			t.Errorf("with a reserve behind them: fate = %d, want indeterminate, since the entry was applied", o.fate)
+		if o := n.stampAndAppendEntry(t.Context(), e).Wait(); o.Fate != proposal.Indeterminate {
+			t.Errorf("with a reserve behind them: fate = %d, want indeterminate, since the entry was applied", o.Fate)
 		}
 	})
 }
@@ -216,29 +217,10 @@ func TestAnEntryThatAHaltedLeaderDidNotApplyIsIndeterminate(t *testing.T) {
 
 		n.fsm.MarkHalted()
 		e := &fsm.Entry{LeaseTerm: n.readyTerm.Load(), Commands: []*fsm.Command{commitCmd("first-key", claim.Record.Token)}}
-		if o := n.stampAndAppendEntry(t.Context(), e).wait(); o.fate != indeterminate {
-			t.Errorf("a commit that is in the log, but was not applied: fate = %d, want indeterminate", o.fate)
+		if o := n.stampAndAppendEntry(t.Context(), e).Wait(); o.Fate != proposal.Indeterminate {
+			t.Errorf("a commit that is in the log, but was not applied: fate = %d, want indeterminate", o.Fate)
 		}
 	})
-}
-
-func TestEachProposalOfABatchGetsItsOwnResults(t *testing.T) {
-	t.Parallel()
-	var batch []*proposal
-	for i, size := range []int{2, 0, 1, 3} {
-		batch = append(batch, newProposal(t.Context(), reserveCmdsForKeyRange(10*i, 10*i+size)))
-	}
-	d := &fsm.Decision{}
-	for _, c := range commandsOfBatch(batch) {
-		d.Results = append(d.Results, fsm.Result{Detail: c.Key})
-	}
-
-	deliverBatchOutcome(batch, proposalOutcome{fate: committed, decision: d})
-	for i, p := range batch {
-		if !slices.EqualFunc(p.cmds, p.out.decision.Results, func(c *fsm.Command, r fsm.Result) bool { return c.Key == r.Detail }) {
-			t.Errorf("proposal %d got %+v, want the results of %v", i, p.out.decision.Results, p.cmds)
-		}
-	}
 }
 
 func TestACallThatTimesOutIsRejectedOnlyIfNoBatchHasTakenIt(t *testing.T) {
@@ -246,32 +228,21 @@ func TestACallThatTimesOutIsRejectedOnlyIfNoBatchHasTakenIt(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		n := startTestCluster(t, 1, "", nil).nodes[0]
 		mustPropose(t, n, reserveCmd("first-key"))
-		interceptEntriesWithKey(n, "taken-key", func(_ int, batch []*proposal) proposalOutcome {
+		interceptEntriesWithKey(n, "taken-key", func(_ int, batch []*proposal.Proposal) proposal.Outcome {
 			time.Sleep(time.Second)
-			return n.appendBatch(t.Context(), batch).wait()
+			return n.appendBatch(t.Context(), batch).Wait()
 		})
-		fateAfterTimeout := func(key string) proposalCommitStatus {
+		fateAfterTimeout := func(key string) proposal.Fate {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
-			return n.proposeOnce(ctx, []*fsm.Command{reserveCmd(key)}).fate
+			return n.proposeOnce(ctx, []*fsm.Command{reserveCmd(key)}).Fate
 		}
 
-		if taken, queued := fateAfterTimeout("taken-key"), fateAfterTimeout("queued-key"); taken != indeterminate || queued != rejected {
+		if taken, queued := fateAfterTimeout("taken-key"), fateAfterTimeout("queued-key"); taken != proposal.Indeterminate || queued != proposal.Rejected {
 			t.Errorf("fates of a taken and a queued call = %d and %d, want indeterminate and rejected", taken, queued)
 		}
 		if r, _ := mustPropose(t, n, reserveCmd("queued-key")); r.Outcome != fsm.OutcomeReserved {
 			t.Errorf("retry of the rejected call: %v %s, want reserved", r.Outcome, r.Code)
 		}
 	})
-}
-
-// The key would stay claimed, and nobody would work on it.
-func TestAProposalWhoseCallerHasHungUpGetsIntoNoBatch(t *testing.T) {
-	t.Parallel()
-	ctx, hangUp := context.WithCancel(t.Context())
-	p := newProposal(ctx, []*fsm.Command{reserveCmd("order")})
-	hangUp()
-	if taken := p.takeIfCallerStillWaits(); taken || p.out.fate != rejected || !errors.Is(p.out.err, errHungUp) {
-		t.Errorf("taken = %t, with the outcome %+v; want it rejected because the caller has hung up", taken, p.out)
-	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -24,7 +25,7 @@ const betweenEntries = 6 * time.Millisecond
 // sentCommands are commands that were proposed once each, without waiting for each other.
 type sentCommands struct {
 	sync.WaitGroup
-	outcomes []proposalOutcome // after Wait
+	outcomes []proposal.Outcome // after Wait
 }
 
 // sendOneByOne proposes each command betweenEntries after the one before it, and returns that long after the last.
@@ -33,11 +34,11 @@ func sendOneByOne(ctx context.Context, n *Node, cmds ...*fsm.Command) *sentComma
 }
 
 func sendOneByOneForCaller(ctx context.Context, n *Node, basis fsm.Basis, cmds ...*fsm.Command) *sentCommands {
-	s := &sentCommands{outcomes: make([]proposalOutcome, len(cmds))}
+	s := &sentCommands{outcomes: make([]proposal.Outcome, len(cmds))}
 	for i, c := range cmds {
-		p := newProposal(ctx, []*fsm.Command{c})
-		p.basis = basis
-		s.Go(func() { s.outcomes[i] = n.entryBatcher.submit(ctx, p) })
+		p := proposal.New(ctx, []*fsm.Command{c})
+		p.Basis = basis
+		s.Go(func() { s.outcomes[i] = n.entryBatcher.Submit(ctx, p) })
 		time.Sleep(betweenEntries)
 	}
 	return s
@@ -115,7 +116,7 @@ func TestOverlappingEntriesAreLoggedInTheOrderOfTheirCallsAndTimes(t *testing.T)
 
 		var last fsm.Entry
 		var keys []string
-		for index := sent.outcomes[0].decision.Index; index <= sent.outcomes[39].decision.Index; index++ {
+		for index := sent.outcomes[0].Decision.Index; index <= sent.outcomes[39].Decision.Index; index++ {
 			var l raft.Log
 			_ = leader.store.Logs.GetLog(index, &l)
 			e, err := fsm.DecodeEntry(l.Data)
@@ -140,7 +141,7 @@ func TestAcknowledgedClaimsSurviveTheLeaderAtEveryDepthOfTheWindow(t *testing.T)
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
 			withDistantFaultyCluster(t, size, regionsApart, func(t *testing.T, fc *faultyCluster) {
-				fates := map[proposalCommitStatus]int{}
+				fates := map[proposal.Fate]int{}
 				for depth := 1; depth <= storage.MaxEntriesUnderWay; depth++ {
 					fc.loseLeaderAfterEntries(depth, fates)
 				}
@@ -153,7 +154,7 @@ func TestAcknowledgedClaimsSurviveTheLeaderAtEveryDepthOfTheWindow(t *testing.T)
 }
 
 // loseLeaderAfterEntries cuts the leader off after so many entries, and checks their keys at the next leader.
-func (fc *faultyCluster) loseLeaderAfterEntries(depth int, fates map[proposalCommitStatus]int) {
+func (fc *faultyCluster) loseLeaderAfterEntries(depth int, fates map[proposal.Fate]int) {
 	t, was := fc.t, fc.leaderIndex()
 	leader, cmds := fc.nodes[was], reservesOfKeys(fmt.Sprint("depth-", depth), depth+2*storage.MaxEntriesUnderWay)
 	sendOneByOne(t.Context(), leader, reservesOfKeys(fmt.Sprint("before-", depth), 12)...).Wait()
@@ -176,9 +177,9 @@ func (fc *faultyCluster) loseLeaderAfterEntries(depth int, fates map[proposalCom
 		t.Fatal(err)
 	}
 	for i, o := range sent.outcomes {
-		fates[o.fate]++
-		if free := again.Results[i].Outcome == fsm.OutcomeReserved; o.fate == committed && free || o.fate == rejected && !free {
-			t.Errorf("%s was acknowledged = %t, and is free at the next leader = %t", cmds[i].Key, o.fate == committed, free)
+		fates[o.Fate]++
+		if free := again.Results[i].Outcome == fsm.OutcomeReserved; o.Fate == proposal.Committed && free || o.Fate == proposal.Rejected && !free {
+			t.Errorf("%s was acknowledged = %t, and is free at the next leader = %t", cmds[i].Key, o.Fate == proposal.Committed, free)
 		}
 	}
 }
@@ -191,7 +192,7 @@ func TestAnIsolatedLeaderCompletesNoStrongReadBesideOverlappingEntries(t *testin
 			fc.net.setLinkCut(fc.members[fc.leader].Address, m.Address, true)
 		}
 		_, _, err := leader.Read(contextCancelledAfter(100*time.Millisecond), fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {})
-		if sent.Wait(); err == nil || sent.outcomes[0].fate != committed {
+		if sent.Wait(); err == nil || sent.outcomes[0].Fate != proposal.Committed {
 			t.Errorf("a strong read after the cut: %v, an entry from before it: %+v; want an error, and committed", err, sent.outcomes[0])
 		}
 	})
@@ -225,7 +226,7 @@ func TestNoOutdatedCommandFollowsAChangeThatIsUnderWay(t *testing.T) {
 			after := sendOneByOneForCaller(timeoutContext(t), leader, tt.basis, tt.call)
 			before.Wait()
 			after.Wait()
-			if change, call := before.outcomes[3].decision.Results[0], after.outcomes[0].decision.Results[0]; !change.Changed || !call.Outdated {
+			if change, call := before.outcomes[3].Decision.Results[0], after.outcomes[0].Decision.Results[0]; !change.Changed || !call.Outdated {
 				t.Errorf("%v: %+v, and the call right behind it: %+v; want a change, and the call refused as outdated", tt.change.Op, change, call)
 			}
 		}
@@ -240,9 +241,9 @@ func TestAChangeAnywhereInABatchMakesItsEntryGoAlone(t *testing.T) {
 			if changeAt >= 0 {
 				cmds[changeAt] = &fsm.Command{Op: fsmpb.Op_OP_TOKEN_DELETE, Grant: &fsmpb.Credential{Name: "alice"}}
 			}
-			var batch []*proposal
+			var batch []*proposal.Proposal
 			for pair := range slices.Chunk(cmds, 2) {
-				batch = append(batch, newProposal(t.Context(), pair))
+				batch = append(batch, proposal.New(t.Context(), pair))
 			}
 			if got, want := entryGoesAlone(leader, batch), changeAt >= 0; got != want {
 				t.Errorf("three proposals of two commands, with a revocation at position %d: goes alone = %t, want %t", changeAt, got, want)
@@ -274,8 +275,8 @@ func TestALeaderThatIsShortOfSpaceWaitsForItsWindow(t *testing.T) {
 		}
 		duplicate := sendOneByOne(t.Context(), leader, reserveCmd("order-2"))
 		sent.Wait()
-		if duplicate.Wait(); duplicate.outcomes[0].decision.Results[0].Code != idem.CodeInFlight {
-			t.Errorf("the duplicate of a claim that was under way: %+v, want in flight", duplicate.outcomes[0].decision.Results[0])
+		if duplicate.Wait(); duplicate.outcomes[0].Decision.Results[0].Code != idem.CodeInFlight {
+			t.Errorf("the duplicate of a claim that was under way: %+v, want in flight", duplicate.outcomes[0].Decision.Results[0])
 		}
 	})
 }
@@ -310,7 +311,7 @@ func TestEntriesThatFreeSpacePassAFullWindowAtFullFollowers(t *testing.T) {
 					x.setFreeSpace(30 << 20)
 				}
 				defer sendOneByOne(contextCancelledAfter(time.Second), n, commits...).Wait()
-				if got := uncommittedEntries(n); got < 2 && sizes[0] < maxEntryBytes || got == 0 || got > storage.MaxEntriesUnderWay {
+				if got := uncommittedEntries(n); got < 2 && sizes[0] < proposal.MaxEntryBytes || got == 0 || got > storage.MaxEntriesUnderWay {
 					t.Fatalf("%d entries wait for the full followers, want a window", got)
 				}
 
@@ -430,7 +431,7 @@ func TestFollowersLearnOfACommitSoonIfTheNextCallMakesNoEntry(t *testing.T) {
 
 			time.Sleep(regionsApart)
 			for _, n := range fc.nodes {
-				if got, want := n.fsm.Index(), sent.outcomes[0].decision.Index; got < want {
+				if got, want := n.fsm.Index(), sent.outcomes[0].Decision.Index; got < want {
 					t.Fatalf("a round trip after entry %d was committed, %s has applied %d", want, n.ID(), got)
 				}
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/cluster/internal/clock"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 )
 
@@ -15,25 +16,25 @@ func TestAStrongReadGetsAnEntryEvenIfEveryCommandBesideItIsRefused(t *testing.T)
 	withNearFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		leader := fc.nodes[fc.leader]
 		check := func(cause string, basis fsm.Basis) {
-			refused := func() *proposal {
-				p := newProposal(t.Context(), []*fsm.Command{reserveCmd("order")})
-				p.basis = basis
+			refused := func() *proposal.Proposal {
+				p := proposal.New(t.Context(), []*fsm.Command{reserveCmd("order")})
+				p.Basis = basis
 				return p
 			}
 			forwarded := refused()
-			forwarded.hasStrongReads = true
+			forwarded.HasStrongReads = true
 			for name, c := range map[string]struct {
-				batch []*proposal
+				batch []*proposal.Proposal
 				entry bool
 			}{
-				"no read":          {[]*proposal{refused()}, false},
-				"a local read":     {[]*proposal{refused(), newProposal(t.Context(), nil)}, true},
-				"a forwarded read": {[]*proposal{forwarded}, true},
+				"no read":          {[]*proposal.Proposal{refused()}, false},
+				"a local read":     {[]*proposal.Proposal{refused(), proposal.New(t.Context(), nil)}, true},
+				"a forwarded read": {[]*proposal.Proposal{forwarded}, true},
 			} {
 				before := leader.fsm.Index()
-				o := leader.appendBatchCheckingCredentials(t.Context(), c.batch).wait()
-				if o.fate != committed || o.decision.Results[0].Code == "" || (o.decision.Index > before) != c.entry || o.decision.Index < before {
-					t.Errorf("%s and %s at index %d: %+v, %v; want a refusal, and a new entry = %t", cause, name, before, o.decision, o.err, c.entry)
+				o := leader.appendBatchCheckingCredentials(t.Context(), c.batch).Wait()
+				if o.Fate != proposal.Committed || o.Decision.Results[0].Code == "" || (o.Decision.Index > before) != c.entry || o.Decision.Index < before {
+					t.Errorf("%s and %s at index %d: %+v, %v; want a refusal, and a new entry = %t", cause, name, before, o.Decision, o.Err, c.entry)
 				}
 			}
 		}
@@ -50,7 +51,7 @@ func TestALeaderMakesNoEntryWithoutATimestamp(t *testing.T) {
 		n := &Node{fsm: apply.New(apply.Options{}), clock: clock.NewLog(time.Now, time.Now, nil), store: fc.nodes[fc.leader].store}
 		n.clock.SetVoterCount(3)
 		n.raft.Store(fc.nodes[fc.leader].raft.Load())
-		if o := n.stampAndAppendEntry(t.Context(), &fsm.Entry{}).wait(); o.fate != rejected || !errors.Is(o.err, errNoClock) {
+		if o := n.stampAndAppendEntry(t.Context(), &fsm.Entry{}).Wait(); o.Fate != proposal.Rejected || !errors.Is(o.Err, errNoClock) {
 			t.Errorf("before the clocks of a majority are known: %+v, want it rejected", o)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/apply"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -27,16 +28,16 @@ func (n *Node) checkLeaderIsKnown() error {
 // forwardToLeader sends a request to the leader. It forwards commands, not HTTP requests,
 // so a request that is sent twice is not decided twice. It ends when the leader
 // changes.
-func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposalOutcome {
+func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposal.Outcome {
 	_, addr, changed := n.leader.current()
 	if n.raft.Load() == nil {
-		return proposalOutcome{fate: rejected, err: errStarting}
+		return proposal.Outcome{Fate: proposal.Rejected, Err: errStarting}
 	}
 	if addr == "" {
-		return proposalOutcome{fate: rejected, err: errNoLeader}
+		return proposal.Outcome{Fate: proposal.Rejected, Err: errNoLeader}
 	}
 	if addr == n.cfg.PeerAdvertise {
-		return proposalOutcome{fate: rejected, err: errNotReady} // raft is changing from follower to leader
+		return proposal.Outcome{Fate: proposal.Rejected, Err: errNotReady} // raft is changing from follower to leader
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -60,11 +61,11 @@ func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposa
 	known := n.fsm.Index()
 	resp, err := n.net.Call(ctx, addr, req)
 	if err != nil {
-		fate := indeterminate
+		fate := proposal.Indeterminate
 		if errors.Is(err, transport.ErrNotSent) {
-			fate = rejected
+			fate = proposal.Rejected
 		}
-		return proposalOutcome{fate: fate, err: fmt.Errorf("leader at %s: %w", addr, err)}
+		return proposal.Outcome{Fate: fate, Err: fmt.Errorf("leader at %s: %w", addr, err)}
 	}
 
 	if run := resp.GetRefusal().GetRun(); run != 0 {
@@ -75,7 +76,7 @@ func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposa
 }
 
 // outcomeFromLeaderResponse converts the leader's response to a forwarded request.
-func outcomeFromLeaderResponse(resp *peerpb.Response) proposalOutcome {
+func outcomeFromLeaderResponse(resp *peerpb.Response) proposal.Outcome {
 	switch b := resp.Body.(type) {
 	case *peerpb.Response_Decision:
 		d := &fsm.Decision{
@@ -88,24 +89,24 @@ func outcomeFromLeaderResponse(resp *peerpb.Response) proposalOutcome {
 			d.Results[i] = fsm.ResultFromProto(r)
 			d.Results[i].Outdated = slices.Contains(b.Decision.Outdated, uint32(i))
 		}
-		return proposalOutcome{fate: committed, decision: d}
+		return proposal.Outcome{Fate: proposal.Committed, Decision: d}
 
 	case *peerpb.Response_Refusal:
 		err := error(errNotLeader)
 		switch b.Refusal.Reason {
 		case peerpb.Refusal_OVERLOADED:
-			err = errOverloaded
+			err = proposal.ErrOverloaded
 		case peerpb.Refusal_NOT_READY:
 			err = errNotReady
 		case peerpb.Refusal_STOOD_STILL:
-			err = errLeaderWasPaused
+			err = proposal.ErrLeaderWasPaused
 		}
-		return proposalOutcome{fate: rejected, err: err}
+		return proposal.Outcome{Fate: proposal.Rejected, Err: err}
 
 	case *peerpb.Response_Unknown:
-		return proposalOutcome{fate: indeterminate, err: errors.New(b.Unknown.Detail)}
+		return proposal.Outcome{Fate: proposal.Indeterminate, Err: errors.New(b.Unknown.Detail)}
 	}
-	return proposalOutcome{fate: indeterminate, err: errors.New("the leader's response is of an unknown kind")}
+	return proposal.Outcome{Fate: proposal.Indeterminate, Err: errors.New("the leader's response is of an unknown kind")}
 }
 
 // servePeerRequest handles a request of another node.
@@ -126,7 +127,7 @@ func (n *Node) servePeerRequest(ctx context.Context, from string, req *peerpb.Re
 	case *peerpb.Request_Join:
 		return n.serveJoin(ctx, from, b.Join)
 	case *peerpb.Request_Lead:
-		switch err := n.serveMoveLeader(ctx, b.Lead.To, credentialBasisFromProto(b.Lead.Basis)); {
+		switch err := n.serveMoveLeader(ctx, b.Lead.To, proposal.BasisFromProto(b.Lead.Basis)); {
 		case hasTransferStarted(err):
 			return transport.NewUnknownResultResponse(err.Error())
 		case err != nil:
@@ -151,7 +152,7 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 	}
 
 	if d := n.prefetchAndReplayResponses(cmds, apply.MaxDecisionBytes); d != nil && !req.Fence &&
-		!n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, forwardedBases: req.Bases}) {
+		!n.hasOutdatedCredentialBasis(&proposal.Proposal{Commands: cmds, ForwardedBases: req.Bases}) {
 		n.localResponses.Add(uint64(len(cmds)))
 		return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: decisionToProto(d)}}
 	}
@@ -161,30 +162,30 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 	defer cancel()
 	n.waitUntilLeaderReady(ctx)
 
-	p := newProposal(ctx, cmds)
-	p.hasStrongReads = req.Fence
-	p.forwarder, p.forwardedBases = from, req.Bases
+	p := proposal.New(ctx, cmds)
+	p.HasStrongReads = req.Fence
+	p.Forwarder, p.ForwardedBases = from, req.Bases
 	if slices.ContainsFunc(cmds, fsm.Tokenless) {
-		p.mayBeStale = func() bool { return n.pauseDetector.RunIDSinceLastPause() != req.Run }
+		p.MayBeStale = func() bool { return n.pauseDetector.RunIDSinceLastPause() != req.Run }
 	}
-	o := n.entryBatcher.submit(ctx, p)
-	switch o.fate {
-	case committed:
-		return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: decisionToProto(o.decision)}}
-	case indeterminate:
-		return transport.NewUnknownResultResponse(o.err.Error())
+	o := n.entryBatcher.Submit(ctx, p)
+	switch o.Fate {
+	case proposal.Committed:
+		return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: decisionToProto(o.Decision)}}
+	case proposal.Indeterminate:
+		return transport.NewUnknownResultResponse(o.Err.Error())
 	}
 
 	reason := peerpb.Refusal_NOT_LEADER
 	switch {
-	case errors.Is(o.err, errOverloaded):
+	case errors.Is(o.Err, proposal.ErrOverloaded):
 		reason = peerpb.Refusal_OVERLOADED
-	case errors.Is(o.err, errNotReady):
+	case errors.Is(o.Err, errNotReady):
 		reason = peerpb.Refusal_NOT_READY
-	case errors.Is(o.err, errLeaderWasPaused):
+	case errors.Is(o.Err, proposal.ErrLeaderWasPaused):
 		reason = peerpb.Refusal_STOOD_STILL
 	}
-	resp := transport.NewRefusalResponse(reason, o.err.Error())
+	resp := transport.NewRefusalResponse(reason, o.Err.Error())
 	resp.GetRefusal().Run = n.pauseDetector.RunIDSinceLastPause()
 	return resp
 }
@@ -221,11 +222,11 @@ func decisionToProto(d *fsm.Decision) *peerpb.Decision {
 // fillOmittedResponsesLocally restores the responses that were left out of a decision, from this node's own
 // records. If a record has changed since the decision, the outcome is indeterminate, and
 // the call is repeated.
-func (n *Node) fillOmittedResponsesLocally(ctx context.Context, o proposalOutcome) proposalOutcome {
-	if o.fate != committed {
+func (n *Node) fillOmittedResponsesLocally(ctx context.Context, o proposal.Outcome) proposal.Outcome {
+	if o.Fate != proposal.Committed {
 		return o
 	}
-	d := o.decision
+	d := o.Decision
 	for i := range d.Results {
 		r := &d.Results[i]
 		if !r.Record.LacksResponse(d.Time) {
@@ -237,7 +238,7 @@ func (n *Node) fillOmittedResponsesLocally(ctx context.Context, o proposalOutcom
 			n.fsm.Read(func(m *fsm.Machine) { r.Record, whole = m.WithResponse(r.Record) })
 		}
 		if !whole {
-			return proposalOutcome{fate: indeterminate, err: errors.New("the leader's response was too large to send in full")}
+			return proposal.Outcome{Fate: proposal.Indeterminate, Err: errors.New("the leader's response was too large to send in full")}
 		}
 	}
 	return o
@@ -245,10 +246,10 @@ func (n *Node) fillOmittedResponsesLocally(ctx context.Context, o proposalOutcom
 
 // forwardBatch sends a follower's batch to the leader in one message. It waits for
 // the reply until the latest deadline of the batch's callers.
-func (n *Node) forwardBatch(ctx context.Context, batch []*proposal) proposalOutcome {
+func (n *Node) forwardBatch(ctx context.Context, batch []*proposal.Proposal) proposal.Outcome {
 	var until time.Time
 	for _, p := range batch {
-		if d, ok := p.ctx.Deadline(); ok && d.After(until) {
+		if d, ok := p.Ctx.Deadline(); ok && d.After(until) {
 			until = d
 		}
 	}
@@ -258,23 +259,23 @@ func (n *Node) forwardBatch(ctx context.Context, batch []*proposal) proposalOutc
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
 
-	cmds := commandsOfBatch(batch)
+	cmds := proposal.CommandsOfBatch(batch)
 	budget := fsm.Micros(time.Until(until))
-	readers := slices.ContainsFunc(batch, func(p *proposal) bool { return len(p.cmds) == 0 })
+	readers := slices.ContainsFunc(batch, func(p *proposal.Proposal) bool { return len(p.Commands) == 0 })
 	req := &peerpb.Request{
 		Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{Commands: cmds, Fence: readers, BudgetUs: budget}},
 	}
 	if len(cmds) == 0 {
 		req.Body = &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: budget}}
 	} else {
-		req.GetPropose().Bases = credentialBasesOfBatch(batch)
+		req.GetPropose().Bases = proposal.BasesOfBatch(batch)
 	}
 
 	o := n.forwardToLeader(ctx, req)
-	if o.fate == committed && len(cmds) > 0 && len(o.decision.Results) != len(cmds) {
-		return proposalOutcome{
-			fate: indeterminate,
-			err:  fmt.Errorf("the leader answered %d of %d commands", len(o.decision.Results), len(cmds)),
+	if o.Fate == proposal.Committed && len(cmds) > 0 && len(o.Decision.Results) != len(cmds) {
+		return proposal.Outcome{
+			Fate: proposal.Indeterminate,
+			Err:  fmt.Errorf("the leader answered %d of %d commands", len(o.Decision.Results), len(cmds)),
 		}
 	}
 	return o

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/apply"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
@@ -65,7 +66,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 		parked += time.Since(began)
 		n.fsm.KeyWaiters().Unregister(waiter)
 		if ctx.Err() != nil || n.ctx.Err() != nil {
-			return nil, newUnavailableError(rejected, errClosing)
+			return nil, proposal.NewUnavailableError(proposal.Rejected, errClosing)
 		}
 	}
 }
@@ -81,7 +82,7 @@ func (n *Node) isDraining() bool { return isClosed(n.draining) }
 func (n *Node) replayResponseOrPropose(ctx context.Context, basis fsm.Basis, c *fsm.Command) (*fsm.Decision, error) {
 	cmds := []*fsm.Command{c}
 	if d := n.prefetchAndReplayResponses(cmds, allResponses); d != nil &&
-		!n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, basis: basis}) {
+		!n.hasOutdatedCredentialBasis(&proposal.Proposal{Commands: cmds, Basis: basis}) {
 		n.localResponses.Add(1)
 		return d, nil
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -110,7 +111,7 @@ func TestRaftRejectsOnlyEntriesThatItHasNotAppended(t *testing.T) {
 					c.meanwhile(leader)
 					synctest.Wait()
 				}
-				if err := nodetest.Receive(t, leader.startApply("second")); !errors.Is(err, c.want) || commitStatusOfRaftError(err) != rejected {
+				if err := nodetest.Receive(t, leader.startApply("second")); !errors.Is(err, c.want) || proposal.FateOfRaftError(err) != proposal.Rejected {
 					t.Errorf("second entry: err = %v, want it rejected with %q", err, c.want)
 				}
 
@@ -123,7 +124,7 @@ func TestRaftRejectsOnlyEntriesThatItHasNotAppended(t *testing.T) {
 				if leader.hasAppended("second") {
 					t.Error("raft has appended the second entry, which it rejected")
 				}
-				if err := nodetest.Receive(t, first); !leader.hasAppended("first") || commitStatusOfRaftError(err) == rejected {
+				if err := nodetest.Receive(t, first); !leader.hasAppended("first") || proposal.FateOfRaftError(err) == proposal.Rejected {
 					t.Errorf("first entry: appended = %t, err = %v; want it appended, and not rejected", leader.hasAppended("first"), err)
 				}
 			})

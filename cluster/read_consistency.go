@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/apply"
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 )
 
@@ -26,7 +27,7 @@ func (n *Node) Read(
 		defer cancel()
 	}
 	if n.isHalted() {
-		return 0, 0, newUnavailableError(rejected, apply.ErrHalted)
+		return 0, 0, proposal.NewUnavailableError(proposal.Rejected, apply.ErrHalted)
 	}
 
 	want := o.MinIndex
@@ -38,7 +39,7 @@ func (n *Node) Read(
 		want, at = max(want, i), t
 	}
 	if !n.waitForApplied(ctx, want) {
-		return 0, 0, newUnavailableError(rejected, errors.New("this node has not applied the wanted index yet"))
+		return 0, 0, proposal.NewUnavailableError(proposal.Rejected, errors.New("this node has not applied the wanted index yet"))
 	}
 
 	n.fsm.Read(func(m *fsm.Machine) {
@@ -69,19 +70,19 @@ func (n *Node) commitReadBarrier(ctx context.Context, credential string) (uint64
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		_, _, changed := n.leader.current()
 		o := n.proposeOnceForCaller(ctx, fsm.Basis{Credential: credential}, nil)
-		if o.fate == committed {
-			return o.decision.Index, o.decision.Time, nil
+		if o.Fate == proposal.Committed {
+			return o.Decision.Index, o.Decision.Time, nil
 		}
 		if ctx.Err() == nil || cause == nil {
-			cause = o.err
+			cause = o.Err
 		}
-		if errors.Is(o.err, errOverloaded) {
-			return 0, 0, newOverloadedError()
+		if errors.Is(o.Err, proposal.ErrOverloaded) {
+			return 0, 0, proposal.NewOverloadedError()
 		}
-		if !n.sleepOrUntilLeaderChange(ctx, pauseBeforeProposalRetry(o.err, pause), changed) {
+		if !n.sleepOrUntilLeaderChange(ctx, pauseBeforeProposalRetry(o.Err, pause), changed) {
 			break
 		}
 	}
 	// A read changes nothing, so it was certainly not applied.
-	return 0, 0, newUnavailableError(rejected, n.rootCauseOf(cause))
+	return 0, 0, proposal.NewUnavailableError(proposal.Rejected, n.rootCauseOf(cause))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/internal/sleep"
 )
 
@@ -66,7 +67,7 @@ func (s *simCluster) makeEntriesOneAfterAnother(ctx context.Context) {
 			s.mu.Unlock()
 			if n != nil && n.isLeader() {
 				call, cancel := context.WithTimeout(ctx, time.Second)
-				n.entryBatcher.submit(call, newProposal(call, nil))
+				n.entryBatcher.Submit(call, proposal.New(call, nil))
 				cancel()
 			}
 		}

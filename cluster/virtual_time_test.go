@@ -35,7 +35,7 @@ func inVirtualTime(t *testing.T, test func(*testing.T)) {
 }
 
 // inBubble is synctest.Test for tests that close nodes. A node that closes during a write can leave the
-// goroutine of awaitFuture behind, and synctest would panic. TestMain reports every other goroutine that remains.
+// goroutine of proposal.AwaitFuture behind, and synctest would panic. TestMain reports every other goroutine that remains.
 func inBubble(t *testing.T, test func(*testing.T)) {
 	defer func() {
 		if p := recover(); p != nil && !strings.Contains(fmt.Sprint(p), "blocked goroutines remain") {

@@ -1,4 +1,4 @@
-package cluster
+package proposal
 
 import (
 	"context"
@@ -10,19 +10,19 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-func proposalInNamespace(namespace string, commands int) *proposal {
+func proposalInNamespace(namespace string, commands int) *Proposal {
 	var cmds []*fsm.Command
 	for range commands {
 		cmds = append(cmds, &fsm.Command{Namespace: namespace})
 	}
-	return newProposal(context.Background(), cmds)
+	return New(context.Background(), cmds)
 }
 
 // TestAFloodDoesNotStarveOtherNamespaces fills the queue from one namespace. Another
 // namespace can still add a proposal, and it is taken second.
 func TestAFloodDoesNotStarveOtherNamespaces(t *testing.T) {
 	t.Parallel()
-	q := newFairProposalQueue(1000)
+	q := newFairQueue(1000)
 	for i := range 1000 {
 		if !q.push(proposalInNamespace("flood", 1)) {
 			t.Fatalf("proposal %d is refused by a queue for 1000", i)
@@ -41,7 +41,7 @@ func TestAFloodDoesNotStarveOtherNamespaces(t *testing.T) {
 	// Small batches check that a turn continues where the last batch ended.
 	var got []string
 	for range 3 {
-		for _, p := range q.takeBatch(nil, 7, maxEntryBytes) {
+		for _, p := range q.takeBatch(nil, 7, MaxEntryBytes) {
 			got = append(got, p.queueGroupName())
 		}
 	}
@@ -62,7 +62,7 @@ func TestAFloodDoesNotStarveOtherNamespaces(t *testing.T) {
 // TestQueueNeverHoldsTwiceItsBound pushes from more and more namespaces.
 func TestQueueNeverHoldsTwiceItsBound(t *testing.T) {
 	t.Parallel()
-	q := newFairProposalQueue(100)
+	q := newFairQueue(100)
 	for i := range 1000 {
 		q.push(proposalInNamespace(fmt.Sprint("ns", i%37), 1+i%50))
 		if w := q.queuedCommands(); w > 200 {
@@ -70,7 +70,7 @@ func TestQueueNeverHoldsTwiceItsBound(t *testing.T) {
 		}
 	}
 	sum := 0
-	for batch := q.takeBatch(nil, 60, maxEntryBytes); len(batch) > 0; batch = q.takeBatch(nil, 60, maxEntryBytes) {
+	for batch := q.takeBatch(nil, 60, MaxEntryBytes); len(batch) > 0; batch = q.takeBatch(nil, 60, MaxEntryBytes) {
 		for _, p := range batch {
 			sum += p.queueWeight()
 		}
@@ -98,12 +98,12 @@ func TestProposalBatchesAreLimitedInCommandsAndBytes(t *testing.T) {
 		{"bytes", []int{1, 1, 1}, 60, 4, 120, []int{2, 1}},
 		{"one of more bytes than a batch", []int{1, 1}, 200, 4, 100, []int{1, 1}},
 	} {
-		q := newFairProposalQueue(1000)
+		q := newFairQueue(1000)
 		for i, n := range tt.lists {
 			p := proposalInNamespace("one", n)
-			p.bytes = tt.bytes
+			p.Bytes = tt.bytes
 			if n == 1 && i > 0 {
-				p.cmds[0].Namespace = "other"
+				p.Commands[0].Namespace = "other"
 			}
 			q.push(p)
 		}
@@ -118,8 +118,8 @@ func TestProposalBatchesAreLimitedInCommandsAndBytes(t *testing.T) {
 	}
 }
 
-func reserveProposal(ctx context.Context, key string) *proposal {
-	return newProposal(ctx, []*fsm.Command{reserveCmd(key)})
+func reserveProposal(ctx context.Context, key string) *Proposal {
+	return New(ctx, []*fsm.Command{reserveCmd(key)})
 }
 
 // TestAStormOnOneKeyTakesLittleOfABatch queues 200 reserves of one key and then other
@@ -127,9 +127,9 @@ func reserveProposal(ctx context.Context, key string) *proposal {
 // commit of the busy key. The reserves follow in their order.
 func TestAStormOnOneKeyTakesLittleOfABatch(t *testing.T) {
 	t.Parallel()
-	q := newFairProposalQueue(maxQueuedCommands)
+	q := newFairQueue(maxQueuedCommands)
 	ctx := context.Background()
-	order := map[*proposal]int{}
+	order := map[*Proposal]int{}
 	for i := range 200 {
 		p := reserveProposal(ctx, "storm-key")
 		order[p] = i
@@ -138,11 +138,11 @@ func TestAStormOnOneKeyTakesLittleOfABatch(t *testing.T) {
 	for i := range 30 {
 		q.push(reserveProposal(ctx, fmt.Sprintf("calm-key-%d", i)))
 	}
-	q.push(newProposal(ctx, []*fsm.Command{commitCmd("storm-key", 1)}))
+	q.push(New(ctx, []*fsm.Command{commitCmd("storm-key", 1)}))
 
 	next := 0
 	for n := 0; q.queuedCommands() > 0; n++ {
-		batch := q.takeBatch(nil, maxEntryCommands, maxEntryBytes)
+		batch := q.takeBatch(nil, MaxEntryCommands, MaxEntryBytes)
 		storm := 0
 		for _, p := range batch {
 			if at, ok := order[p]; ok {
@@ -175,8 +175,8 @@ func TestAStormOnOneKeyTakesLittleOfABatch(t *testing.T) {
 // their slots.
 func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 	t.Parallel()
-	q := newFairProposalQueue(1000)
-	var storm []*proposal
+	q := newFairQueue(1000)
+	var storm []*Proposal
 	for {
 		p := reserveProposal(context.Background(), "storm-key")
 		if !q.push(p) {
@@ -198,8 +198,8 @@ func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 	for _, p := range storm {
 		p.state.Store(proposalAbandoned)
 	}
-	first := q.takeBatch(nil, maxEntryCommands, maxEntryBytes)
-	second := q.takeBatch(nil, maxEntryCommands, maxEntryBytes)
+	first := q.takeBatch(nil, MaxEntryCommands, MaxEntryBytes)
+	second := q.takeBatch(nil, MaxEntryCommands, MaxEntryBytes)
 	if len(first) != 500 || len(second) != 0 || q.queuedCommands() != 0 || len(q.others.children) != 0 {
 		t.Errorf("batches of %d and %d taken, %d still wait in %d groups; want 500, and the abandoned ones gone",
 			len(first), len(second), q.queuedCommands(), len(q.others.children))
@@ -208,10 +208,10 @@ func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 
 func TestProposalQueuePushWakesGoroutinesWaitingForABatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := newFairProposalQueue(10)
+		q := newFairQueue(10)
 		got := make(chan int, 2)
 		for range 2 {
-			go func() { got <- len(q.waitForBatch(t.Context(), nil, 1, maxEntryBytes)) }()
+			go func() { got <- len(q.waitForBatch(t.Context(), nil, 1, MaxEntryBytes)) }()
 		}
 		synctest.Wait()
 		q.push(proposalInNamespace("a", 1))
@@ -221,7 +221,7 @@ func TestProposalQueuePushWakesGoroutinesWaitingForABatch(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if len(q.waitForBatch(ctx, nil, 1, maxEntryBytes)) != 0 {
+		if len(q.waitForBatch(ctx, nil, 1, MaxEntryBytes)) != 0 {
 			t.Error("a cancelled wait on an empty queue returned a batch")
 		}
 	})
@@ -229,9 +229,9 @@ func TestProposalQueuePushWakesGoroutinesWaitingForABatch(t *testing.T) {
 
 func TestTheProposalQueueIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
-	q, c, held := newFairProposalQueue(maxQueuedCommands), commitCmd("large-1", 1), 0
+	q, c, held := newFairQueue(maxQueuedCommands), commitCmd("large-1", 1), 0
 	c.Response = make([]byte, 256<<10)
-	for q.push(newProposal(t.Context(), []*fsm.Command{c})) {
+	for q.push(New(t.Context(), []*fsm.Command{c})) {
 		held += len(c.Response)
 	}
 	if held != 64<<20 {
@@ -241,15 +241,15 @@ func TestTheProposalQueueIsBoundedInBytes(t *testing.T) {
 
 // BenchmarkQueueWithFewCallers pushes and takes a claim and an outcome, as a node with few callers does.
 func BenchmarkQueueWithFewCallers(b *testing.B) {
-	proposals := []*proposal{reserveProposal(b.Context(), "order-1"), newProposal(b.Context(), []*fsm.Command{commitCmd("order-2", 1)})}
-	q := newFairProposalQueue(maxQueuedCommands)
-	var batch []*proposal
+	proposals := []*Proposal{reserveProposal(b.Context(), "order-1"), New(b.Context(), []*fsm.Command{commitCmd("order-2", 1)})}
+	q := newFairQueue(maxQueuedCommands)
+	var batch []*Proposal
 	b.ReportAllocs()
 	for b.Loop() {
 		for _, p := range proposals {
 			p.state.Store(proposalWaiting)
 			q.push(p)
-			batch = q.takeBatch(batch[:0], maxEntryCommands, maxEntryBytes)
+			batch = q.takeBatch(batch[:0], MaxEntryCommands, MaxEntryBytes)
 		}
 	}
 }
@@ -258,7 +258,7 @@ func BenchmarkQueueWithFewCallers(b *testing.B) {
 func BenchmarkQueue(b *testing.B) {
 	for _, storm := range []bool{false, true} {
 		b.Run(fmt.Sprintf("samekey=%t", storm), func(b *testing.B) {
-			var proposals []*proposal
+			var proposals []*Proposal
 			for i := range 256 {
 				key := "storm-key"
 				if !storm {
@@ -266,8 +266,8 @@ func BenchmarkQueue(b *testing.B) {
 				}
 				proposals = append(proposals, reserveProposal(context.Background(), key))
 			}
-			q := newFairProposalQueue(maxQueuedCommands)
-			var batch []*proposal
+			q := newFairQueue(maxQueuedCommands)
+			var batch []*Proposal
 			b.ReportAllocs()
 			for i := 0; i < b.N; i += len(proposals) {
 				for _, p := range proposals {
@@ -275,7 +275,7 @@ func BenchmarkQueue(b *testing.B) {
 					q.push(p)
 				}
 				for q.queuedCommands() > 0 {
-					batch = q.takeBatch(batch[:0], maxEntryCommands, maxEntryBytes)
+					batch = q.takeBatch(batch[:0], MaxEntryCommands, MaxEntryBytes)
 				}
 			}
 		})

@@ -1,4 +1,4 @@
-package cluster
+package proposal
 
 import (
 	"context"
@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	forwardsWhenNear = 2 // messages that a follower has under way to a near leader
+	ForwardsWhenNear = 2 // messages that a follower has under way to a near leader
 	// maxBytesUnderWay closes a window. One response of the default limit leaves it open. With one more batch
 	// and an entry that frees space, it still fits one append.
-	maxBytesUnderWay = maxEntryBytes * 3 / 4
+	maxBytesUnderWay = MaxEntryBytes * 3 / 4
 
 	// Each batch has a fixed cost, so they leave with a pause between them. A call waits half of it on average.
 	// Timers fire late, so about storage.MaxEntriesUnderWay entries leave in a round trip.
-	batchesPerRoundTrip = 20
+	BatchesPerRoundTrip = 20
 	// From about 3,000 commands a second the processors are the limit, and pauses and batches grow. Without
 	// this pause, distant nodes lose a fifth of their peak rate.
 	pausePerCommand = 300 * time.Microsecond
-	maxPauseForLoad = 10 * time.Millisecond
+	MaxPauseForLoad = 10 * time.Millisecond
 
 	// A forward takes three round trips if it waits for one entry before its own. A batch that takes
 	// longer than overdueRoundTrips and overdueSlack is held up by something other than distance.
@@ -30,7 +30,7 @@ const (
 	overdueSlack      = 20 * time.Millisecond
 )
 
-// batchWindow says when a proposalBatcher may take its next batch. Between near nodes, a fixed number of
+// Window says when a Batcher may take its next batch. Between near nodes, a fixed number of
 // batches are under way. Between distant ones, a batch does not wait for the responses to the others:
 //   - It leaves a short pause after the one before.
 //   - An entry leaves when the leader has written the one before. It first waits briefly for a commit that is due.
@@ -38,8 +38,8 @@ const (
 //   - It leaves only while none is overdue. So during a stall, calls stay in the queue, where
 //     a caller that hangs up takes its reserve with it.
 //
-// One goroutine calls awaitFreeSlot and add. Any may call recordWritten and remove. Nothing is called under mu but distance and syncTime.
-type batchWindow struct {
+// One goroutine calls awaitFreeSlot and add. Any may call RecordWritten and remove. Nothing is called under mu but distance and syncTime.
+type Window struct {
 	whenNear, whenDistant int                  // batches under way
 	maxCommands           int                  // of a full batch
 	distance              func() time.Duration // the longest round trip that a write waits for; 0: the nodes are near
@@ -60,27 +60,27 @@ type batchUnderWay struct {
 	unwritten     bool
 }
 
-// newForwardWindow returns the window of a follower's messages.
-func newForwardWindow(distance func() time.Duration) *batchWindow {
-	return &batchWindow{
-		whenNear: forwardsWhenNear, whenDistant: maxForwardCommands, maxCommands: maxForwardCommands,
+// NewForwardWindow returns the window of a follower's messages.
+func NewForwardWindow(distance func() time.Duration) *Window {
+	return &Window{
+		whenNear: ForwardsWhenNear, whenDistant: MaxForwardCommands, maxCommands: MaxForwardCommands,
 		distance: distance, syncTime: func() time.Duration { return 0 }, changed: make(chan struct{}, 1),
 	}
 }
 
-// newEntryWindow returns the window of a leader's entries.
-func newEntryWindow(distance, syncTime func() time.Duration) *batchWindow {
-	return &batchWindow{
-		whenNear: 1, whenDistant: storage.MaxEntriesUnderWay, maxCommands: maxEntryCommands,
+// NewEntryWindow returns the window of a leader's entries.
+func NewEntryWindow(distance, syncTime func() time.Duration) *Window {
+	return &Window{
+		whenNear: 1, whenDistant: storage.MaxEntriesUnderWay, maxCommands: MaxEntryCommands,
 		distance: distance, syncTime: syncTime, writesBatches: true, changed: make(chan struct{}, 1),
 	}
 }
 
 // Overlapped returns how many batches have left while another was under way.
-func (w *batchWindow) Overlapped() uint64 { return w.overlapped.Load() }
+func (w *Window) Overlapped() uint64 { return w.overlapped.Load() }
 
 // awaitFreeSlot waits until another batch may leave. It returns false if ctx ends first.
-func (w *batchWindow) awaitFreeSlot(ctx context.Context) bool {
+func (w *Window) awaitFreeSlot(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		var pauseEnded <-chan time.Time
 		switch pause, open := w.pauseBeforeNextBatch(); {
@@ -100,7 +100,7 @@ func (w *batchWindow) awaitFreeSlot(ctx context.Context) bool {
 }
 
 // pauseBeforeNextBatch returns how long the next batch must wait. open is false if another must end first.
-func (w *batchWindow) pauseBeforeNextBatch() (pause time.Duration, open bool) {
+func (w *Window) pauseBeforeNextBatch() (pause time.Duration, open bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.underWay) < w.whenNear {
@@ -127,12 +127,12 @@ func (w *batchWindow) pauseBeforeNextBatch() (pause time.Duration, open bool) {
 }
 
 // add records that batch leaves now.
-func (w *batchWindow) add(batch []*proposal) *batchUnderWay {
+func (w *Window) add(batch []*Proposal) *batchUnderWay {
 	b := &batchUnderWay{sent: time.Now(), unwritten: w.writesBatches}
 	for _, p := range batch {
-		b.weight, b.bytes = b.weight+p.queueWeight(), b.bytes+p.bytes
+		b.weight, b.bytes = b.weight+p.queueWeight(), b.bytes+p.Bytes
 	}
-	forLoad := min(time.Duration(b.weight)*pausePerCommand, maxPauseForLoad)
+	forLoad := min(time.Duration(b.weight)*pausePerCommand, MaxPauseForLoad)
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,13 +140,13 @@ func (w *batchWindow) add(batch []*proposal) *batchUnderWay {
 		w.overlapped.Add(1)
 	}
 	w.underWay = append(w.underWay, b)
-	w.pauseEnds = b.sent.Add(max(w.distance()/batchesPerRoundTrip, forLoad))
+	w.pauseEnds = b.sent.Add(max(w.distance()/BatchesPerRoundTrip, forLoad))
 	return b
 }
 
-// recordWritten records that a write of this node's log has ended. A timer would tell that too late. If the
+// RecordWritten records that a write of this node's log has ended. A timer would tell that too late. If the
 // write was of an entry that bypassed the window, the next batch only leaves sooner.
-func (w *batchWindow) recordWritten() {
+func (w *Window) RecordWritten() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if n := len(w.underWay); n > 0 {
@@ -156,14 +156,14 @@ func (w *batchWindow) recordWritten() {
 }
 
 // remove records that b has its outcome.
-func (w *batchWindow) remove(b *batchUnderWay) {
+func (w *Window) remove(b *batchUnderWay) {
 	w.mu.Lock()
 	w.underWay = slices.DeleteFunc(w.underWay, func(other *batchUnderWay) bool { return other == b })
 	w.mu.Unlock()
 	w.wake()
 }
 
-func (w *batchWindow) wake() {
+func (w *Window) wake() {
 	select {
 	case w.changed <- struct{}{}:
 	default:

@@ -1,4 +1,4 @@
-package cluster
+package proposal
 
 import (
 	"slices"
@@ -15,34 +15,34 @@ const (
 	sameKeyQueueDivisor = 4
 )
 
-// perCredentialProposalQueue holds the waiting proposals of one credential in one namespace and class.
+// credentialQueue holds the waiting proposals of one credential in one namespace and class.
 //
 // It limits the reserves of one key in a batch. If all of them got their responses
 // at once, all their callers would ask again at once, and everybody else's next
 // call would wait behind hundreds of theirs.
-type perCredentialProposalQueue struct {
-	ready      proposalFIFO             // oldest first
-	readyByKey map[string]int           // reserves in ready, by key
-	deferred   map[string]*proposalFIFO // more reserves of a key that has its limit in ready
+type credentialQueue struct {
+	ready      fifo             // oldest first
+	readyByKey map[string]int   // reserves in ready, by key
+	deferred   map[string]*fifo // more reserves of a key that has its limit in ready
 }
 
-// proposalFIFO is a list of proposals that reuses its memory.
-type proposalFIFO struct {
-	items []*proposal
+// fifo is a list of proposals that reuses its memory.
+type fifo struct {
+	items []*Proposal
 	head  int
 }
 
-func (f *proposalFIFO) len() int         { return len(f.items) - f.head }
-func (f *proposalFIFO) first() *proposal { return f.items[f.head] }
+func (f *fifo) len() int         { return len(f.items) - f.head }
+func (f *fifo) first() *Proposal { return f.items[f.head] }
 
-func (f *proposalFIFO) push(p *proposal) {
+func (f *fifo) push(p *Proposal) {
 	if len(f.items) == cap(f.items) && f.head > f.len() { // in a flood it is never empty
 		f.items, f.head = slices.Delete(f.items, 0, f.head), 0
 	}
 	f.items = append(f.items, p)
 }
 
-func (f *proposalFIFO) popFirst() *proposal {
+func (f *fifo) popFirst() *Proposal {
 	p := f.items[f.head]
 	f.items[f.head] = nil
 	if f.head++; f.head == len(f.items) {
@@ -51,7 +51,7 @@ func (f *proposalFIFO) popFirst() *proposal {
 	return p
 }
 
-func (f *proposalFIFO) popLast() *proposal {
+func (f *fifo) popLast() *Proposal {
 	last := len(f.items) - 1
 	p := f.items[last]
 	f.items = slices.Delete(f.items, last, last+1)
@@ -60,19 +60,19 @@ func (f *proposalFIFO) popLast() *proposal {
 
 // keyIfSingleLocalReserve returns the key or fingerprint if p is a single reserve that this node took, and ""
 // otherwise.
-func (p *proposal) keyIfSingleLocalReserve() string {
-	if p.forwarder != "" || len(p.cmds) != 1 || p.cmds[0].Op != fsmpb.Op_OP_RESERVE {
+func (p *Proposal) keyIfSingleLocalReserve() string {
+	if p.Forwarder != "" || len(p.Commands) != 1 || p.Commands[0].Op != fsmpb.Op_OP_RESERVE {
 		return ""
 	}
-	if p.cmds[0].Key == "" {
-		return p.cmds[0].Fingerprint
+	if p.Commands[0].Key == "" {
+		return p.Commands[0].Fingerprint
 	}
-	return p.cmds[0].Key
+	return p.Commands[0].Key
 }
 
 // push adds p to the ready proposals, or defers it behind other reserves of its key, of which no more than
 // most may be deferred. It returns how many proposals have become ready.
-func (q *perCredentialProposalQueue) push(p *proposal, most int) (ready int, ok bool) {
+func (q *credentialQueue) push(p *Proposal, most int) (ready int, ok bool) {
 	key := p.keyIfSingleLocalReserve()
 	if key == "" {
 		q.ready.push(p)
@@ -91,9 +91,9 @@ func (q *perCredentialProposalQueue) push(p *proposal, most int) (ready int, ok 
 
 	if deferred == nil {
 		if q.deferred == nil {
-			q.deferred = map[string]*proposalFIFO{}
+			q.deferred = map[string]*fifo{}
 		}
-		deferred = &proposalFIFO{}
+		deferred = &fifo{}
 		q.deferred[key] = deferred
 	}
 	if deferred.len() >= most {
@@ -105,7 +105,7 @@ func (q *perCredentialProposalQueue) push(p *proposal, most int) (ready int, ok 
 
 // promoteDeferredReserves moves deferred reserves to the end of the ready ones, as many as one batch
 // takes, and returns their number. It drops those that were abandoned, and returns their weight.
-func (q *perCredentialProposalQueue) promoteDeferredReserves(mixed bool) (moved, droppedWeight int) {
+func (q *credentialQueue) promoteDeferredReserves(mixed bool) (moved, droppedWeight int) {
 	if len(q.deferred) == 0 {
 		return 0, 0
 	}
@@ -134,15 +134,15 @@ func (q *perCredentialProposalQueue) promoteDeferredReserves(mixed bool) (moved,
 	return moved, droppedWeight
 }
 
-func (q *perCredentialProposalQueue) first() *proposal { return q.ready.first() }
+func (q *credentialQueue) first() *Proposal { return q.ready.first() }
 
 // popFirst removes the oldest ready proposal.
-func (q *perCredentialProposalQueue) popFirst() *proposal {
+func (q *credentialQueue) popFirst() *Proposal {
 	return q.decrementReadyReservesOfKey(q.ready.popFirst())
 }
 
 // popNewest removes a proposal from the end, a deferred one if there is any. ready is 1 if it was a ready one.
-func (q *perCredentialProposalQueue) popNewest() (p *proposal, ready int) {
+func (q *credentialQueue) popNewest() (p *Proposal, ready int) {
 	for key, b := range q.deferred {
 		if p = b.popLast(); b.len() == 0 {
 			delete(q.deferred, key)
@@ -153,7 +153,7 @@ func (q *perCredentialProposalQueue) popNewest() (p *proposal, ready int) {
 }
 
 // decrementReadyReservesOfKey stops counting p among the ready reserves of its key, and returns p.
-func (q *perCredentialProposalQueue) decrementReadyReservesOfKey(p *proposal) *proposal {
+func (q *credentialQueue) decrementReadyReservesOfKey(p *Proposal) *Proposal {
 	key := p.keyIfSingleLocalReserve()
 	if key == "" {
 		return p

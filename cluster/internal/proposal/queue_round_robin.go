@@ -1,8 +1,8 @@
-package cluster
+package proposal
 
 import "slices"
 
-// roundRobinGroup is a node of a fairProposalQueue's tree: a class, a namespace in a class, or a credential in a
+// roundRobinGroup is a node of a fairQueue's tree: a class, a namespace in a class, or a credential in a
 // namespace. Its children are served round-robin, and by weight: one that has sent a list of 100 commands
 // is passed over in the next 99 rounds.
 type roundRobinGroup struct {
@@ -16,7 +16,7 @@ type roundRobinGroup struct {
 	byName   map[string]*roundRobinGroup // the same, once there have been more than maxChildrenWithoutMap
 	cursor   int                         // the child that is served next
 
-	queue perCredentialProposalQueue // of a credential
+	queue credentialQueue // of a credential
 }
 
 // maxChildrenWithoutMap is the number of children up to which a search is faster than a map.

@@ -1,4 +1,4 @@
-package cluster
+package proposal
 
 import (
 	"context"
@@ -15,20 +15,20 @@ func TestB07_RaftErrorsMapToRejectedOrIndeterminate(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		err  error
-		want proposalCommitStatus
+		want Fate
 	}{
-		{nil, committed},
-		{raft.ErrNotLeader, rejected},
-		{raft.ErrEnqueueTimeout, rejected},
-		{raft.ErrLeadershipTransferInProgress, rejected},
-		{raft.ErrAbortedByRestore, indeterminate}, // raft has appended the entry
-		{raft.ErrLeadershipLost, indeterminate},
-		{raft.ErrRaftShutdown, indeterminate},
-		{errors.New("write the log: input/output error"), indeterminate},
-		{context.DeadlineExceeded, indeterminate},
-		{context.Canceled, indeterminate},
+		{nil, Committed},
+		{raft.ErrNotLeader, Rejected},
+		{raft.ErrEnqueueTimeout, Rejected},
+		{raft.ErrLeadershipTransferInProgress, Rejected},
+		{raft.ErrAbortedByRestore, Indeterminate}, // raft has appended the entry
+		{raft.ErrLeadershipLost, Indeterminate},
+		{raft.ErrRaftShutdown, Indeterminate},
+		{errors.New("write the log: input/output error"), Indeterminate},
+		{context.DeadlineExceeded, Indeterminate},
+		{context.Canceled, Indeterminate},
 	} {
-		if got := commitStatusOfRaftError(c.err); got != c.want {
+		if got := FateOfRaftError(c.err); got != c.want {
 			t.Errorf("raft's error %v: commit status %d, want %d", c.err, got, c.want)
 		}
 	}
@@ -46,7 +46,7 @@ func TestAwaitFutureTimesOutOnAHungFuture(t *testing.T) {
 		f := hungFuture{}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := awaitFuture(ctx, f); !errors.Is(err, context.DeadlineExceeded) || commitStatusOfRaftError(err) != indeterminate {
+		if err := AwaitFuture(ctx, f); !errors.Is(err, context.DeadlineExceeded) || FateOfRaftError(err) != Indeterminate {
 			t.Fatalf("awaiting a future that hangs: %v, want the context's deadline, and an indeterminate status", err)
 		}
 	})

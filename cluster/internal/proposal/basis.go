@@ -1,4 +1,4 @@
-package cluster
+package proposal
 
 import (
 	"slices"
@@ -7,8 +7,8 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// credentialBasisToProto converts the basis of so many commands.
-func credentialBasisToProto(b fsm.Basis, commands int) *peerpb.Basis {
+// BasisToProto converts the basis of so many commands.
+func BasisToProto(b fsm.Basis, commands int) *peerpb.Basis {
 	p := &peerpb.Basis{
 		Commands:          uint32(commands),
 		Credential:        b.Credential,
@@ -21,8 +21,8 @@ func credentialBasisToProto(b fsm.Basis, commands int) *peerpb.Basis {
 	return p
 }
 
-// credentialBasisFromProto converts a basis, which may be nil.
-func credentialBasisFromProto(p *peerpb.Basis) fsm.Basis {
+// BasisFromProto converts a basis, which may be nil.
+func BasisFromProto(p *peerpb.Basis) fsm.Basis {
 	return fsm.Basis{
 		Credential:        p.GetCredential(),
 		CredentialVersion: p.GetCredentialVersion(),
@@ -33,31 +33,31 @@ func credentialBasisFromProto(p *peerpb.Basis) fsm.Basis {
 	}
 }
 
-// credentialBasesOfBatch returns the bases of a follower's batch. Neighbours with the same basis share one.
-func credentialBasesOfBatch(batch []*proposal) (bases []*peerpb.Basis) {
+// BasesOfBatch returns the bases of a follower's batch. Neighbours with the same basis share one.
+func BasesOfBatch(batch []*Proposal) (bases []*peerpb.Basis) {
 	for i, p := range batch {
-		if i > 0 && p.basis == batch[i-1].basis {
-			bases[len(bases)-1].Commands += uint32(len(p.cmds))
+		if i > 0 && p.Basis == batch[i-1].Basis {
+			bases[len(bases)-1].Commands += uint32(len(p.Commands))
 			continue
 		}
-		bases = append(bases, credentialBasisToProto(p.basis, len(p.cmds)))
+		bases = append(bases, BasisToProto(p.Basis, len(p.Commands)))
 	}
 	return bases
 }
 
-// findOutdatedCredentials returns, by position, why commands of p must not enter the log. It returns nil
+// FindOutdatedCredentials returns, by position, why commands of p must not enter the log. It returns nil
 // if all may. Commands that no forwarded basis covers have the basis of p.
-// changingLimits is the result of namespacesChangingResponseLimit for the batch of p.
-func (p *proposal) findOutdatedCredentials(m *fsm.Machine, changingLimits []string) (reasons map[int]string) {
-	bases, basis, covered := p.forwardedBases, p.basis, 0
-	for i, c := range p.cmds {
+// changingLimits is the result of NamespacesChangingResponseLimit for the batch of p.
+func (p *Proposal) FindOutdatedCredentials(m *fsm.Machine, changingLimits []string) (reasons map[int]string) {
+	bases, basis, covered := p.ForwardedBases, p.Basis, 0
+	for i, c := range p.Commands {
 		for i == covered && len(bases) > 0 {
-			basis = credentialBasisFromProto(bases[0])
+			basis = BasisFromProto(bases[0])
 			covered += int(bases[0].GetCommands())
 			bases = bases[1:]
 		}
 		if i == covered {
-			basis = p.basis
+			basis = p.Basis
 		}
 		why := m.Outdated(basis, c)
 		if why == "" && basis.AppliedResponseLimit && slices.Contains(changingLimits, c.GetNamespace()) {
@@ -74,11 +74,11 @@ func (p *proposal) findOutdatedCredentials(m *fsm.Machine, changingLimits []stri
 	return reasons
 }
 
-// namespacesChangingResponseLimit returns the namespaces whose maxResponseBytes a batch sets. A response
+// NamespacesChangingResponseLimit returns the namespaces whose maxResponseBytes a batch sets. A response
 // in the same entry would be judged by the new limit.
-func namespacesChangingResponseLimit(batch []*proposal) (names []string) {
+func NamespacesChangingResponseLimit(batch []*Proposal) (names []string) {
 	for _, p := range batch {
-		for _, c := range p.cmds {
+		for _, c := range p.Commands {
 			if patch := c.GetPolicy(); patch != nil && patch.MaxResponseBytes != nil {
 				names = append(names, c.Namespace)
 			}
