@@ -2,14 +2,16 @@ package cluster
 
 import (
 	"context"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
-	"github.com/onced/onced/cluster/internal/proposal"
+	"github.com/onced/onced/cluster/internal/apply"
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/sleep"
 )
-
-// How each node frees space on its disk: it truncates the log, and purges and compacts the state.
 
 const (
 	logTruncationEvery  = 500 * time.Millisecond
@@ -21,15 +23,35 @@ const (
 	forgottenKeysPause = 30 * time.Second
 )
 
+// DiskHost is what a Disk needs of its node.
+type DiskHost interface {
+	DiskSpace() storage.Space
+	RetainLog()                     // tells the store which entries other members or the archive lack
+	Snapshot(context.Context) error // makes raft take one, and waits for it
+	SetWarnings(source string, warnings ...idem.Warning)
+}
+
+// Disk frees space on the disk of each node: it truncates the log, and purges and compacts the state.
+// It also warns before the state outgrows the disk.
+type Disk struct {
+	Host        DiskHost
+	State       *apply.State
+	Store       *storage.Store
+	Log         *slog.Logger
+	MemoryLimit int64 // bytes; 0: any number
+
+	outgrowsDisk atomic.Bool // posted by watchGrowth
+}
+
 // runLogTruncation keeps the log within its limit of bytes.
-func (n *Node) runLogTruncation(ctx context.Context) {
+func (d *Disk) runLogTruncation(ctx context.Context) {
 	for !sleep.UntilBoundary(ctx, logTruncationEvery) {
-		n.store.MeasureCompaction()
-		n.retainLogForPeersAndArchive()
+		d.Store.MeasureCompaction()
+		d.Host.RetainLog()
 		var unmarked error // raft has logged it
-		err := n.store.BoundLog(n.diskSpace(), func() { unmarked = proposal.AwaitFuture(ctx, n.raft.Load().Snapshot()) })
+		err := d.Store.BoundLog(d.Host.DiskSpace(), func() { unmarked = d.Host.Snapshot(ctx) })
 		if err != nil {
-			n.log.Warn("cannot truncate the Raft log", "error", err)
+			d.Log.Warn("cannot truncate the Raft log", "error", err)
 		}
 		if err != nil || unmarked != nil {
 			_ = sleep.For(ctx, purgeEvery)
@@ -37,45 +59,25 @@ func (n *Node) runLogTruncation(ctx context.Context) {
 	}
 }
 
-// retainLogForPeersAndArchive keeps the entries that other members or the archive lack.
-func (n *Node) retainLogForPeersAndArchive() {
-	n.store.KeepLog(append(n.peerLogIndexes(), n.archiver.neededLogIndexes()...), n.fsm.Moment().Time, n.diskSpace())
-}
-
-// peerLogIndexes returns, for each other member, the index of an entry that it certainly has, or 0. The
-// witness remembers that across a restart of this node.
-func (n *Node) peerLogIndexes() (held []uint64) {
-	instances := n.id.Get().Instances
-	for _, s := range n.peers.otherServers() {
-		id := string(s.ID)
-		index := n.rollback.Witness().HighestIndexOfNode(id, instances[id])
-		if h, known := n.peers.lastPong(id); known && h.pong.LogIndex > 0 {
-			index = min(index, h.pong.LogIndex) // after a snapshot its state is ahead of its log
-		}
-		held = append(held, index)
-	}
-	return held
-}
-
 // runPurgeAndCompaction removes from the state's files what the state machine has deleted.
-func (n *Node) runPurgeAndCompaction(ctx context.Context) {
+func (d *Disk) runPurgeAndCompaction(ctx context.Context) {
 	var throttle purgeThrottle
-	states := n.store.States
+	states := d.Store.States
 	var peakRecords int64 // records since the last compaction
 	var nextForgottenRound time.Time
 	// Nobody knows what was swept before the start.
-	compact := n.diskSpace().Short()
+	compact := d.Host.DiskSpace().Short()
 
 	for !sleep.UntilBoundary(ctx, purgeEvery) {
 		var records int64
 		var backlog bool // a compaction now would rewrite records that are about to go
-		n.fsm.Read(func(m *fsm.Machine) {
+		d.State.Read(func(m *fsm.Machine) {
 			due, ok := m.NextDue()
 			records, backlog = m.RecordCount(), ok && due.Add(purgeEvery) < m.Now()
 		})
 		peakRecords = max(peakRecords, records)
 
-		began, lowOnSpace := time.Now(), n.diskSpace().Tight()
+		began, lowOnSpace := time.Now(), d.Host.DiskSpace().Tight()
 		var err error
 		due := states.PurgeDue()
 		_, requested := states.PurgeBacklog()
@@ -91,7 +93,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 			}
 		}
 
-		compact = compact || hasShrunkEnoughToCompact(peakRecords, records, lowOnSpace || n.facts.outgrowsDisk.Load())
+		compact = compact || hasShrunkEnoughToCompact(peakRecords, records, lowOnSpace || d.outgrowsDisk.Load())
 		if compact && err == nil && (lowOnSpace || !backlog) {
 			if err = states.Compact(ctx); err == nil {
 				peakRecords, compact = records, false
@@ -99,7 +101,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 		}
 
 		if err != nil && ctx.Err() == nil {
-			n.log.Warn("deleted data cannot be removed from the disk yet", "error", err)
+			d.Log.Warn("deleted data cannot be removed from the disk yet", "error", err)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/apply"
+	"github.com/onced/onced/cluster/internal/clock"
 	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -22,6 +24,29 @@ const (
 	sweepPausePollEvery  = 10 * time.Millisecond // how often a pause checks what was written meanwhile
 )
 
+// SweepHost is what a Sweeper needs of its node.
+type SweepHost interface {
+	CheckIsEstablishedLeader() error
+	ReadAheadFor([]*fsm.Command)
+	ProposeOnce(context.Context, []*fsm.Command) proposal.Outcome
+
+	Commands() uint64 // in the entries that this node has proposed
+	Writes() uint64   // records that those can have made
+	IsAnyDiskLowOnSpace() bool
+}
+
+// Sweeper removes expired records through the log, and has the replicas compare their state hashes.
+//
+// Each sweep takes as many records as the leader removes in about a millisecond (sweepThrottle). It takes at
+// least as many as there were commands and imported outcomes since the last, up to fsm.MaxSweep, and a pause
+// ends when there are that many. So sweeps keep up with them.
+type Sweeper struct {
+	Host   SweepHost
+	State  *apply.State
+	Clock  *clock.Log
+	Leases *clock.Lease
+}
+
 // sweepThrottle spreads the work on a large backlog, so that calls hardly notice it. It
 // sizes each sweep so that, by the speed of the last ones, it fits into its time.
 // After each sweep it pauses for a multiple of the sweep's duration. If the backlog
@@ -32,7 +57,7 @@ type sweepThrottle struct {
 	pauseFactor time.Duration // the pause after it, as a multiple of its duration
 	since       time.Time     // the last change of time or rests
 
-	matched uint64 // the part of Node.writes that sweeps have made up for
+	matched uint64 // the part of SweepHost.Writes that sweeps have made up for
 }
 
 func newSweepThrottle(now time.Time) sweepThrottle {
@@ -67,63 +92,54 @@ func (t *sweepThrottle) nextSweepSize(writes uint64) uint32 {
 	return max(t.limit, uint32(min(writes, fsm.MaxSweep)))
 }
 
-// maxRecordsCreatedBy returns how many records the commands can make: one each, except for
-// imports.
-func maxRecordsCreatedBy(cmds []*fsm.Command) (records uint64) {
-	for _, c := range cmds {
-		records += uint64(max(1, len(c.Settlements)))
-	}
-	return records
-}
-
-// runExpirySweeps runs on the leader. It proposes sweeps of the records that are due, checks of the state
+// Run runs on the leader. It proposes sweeps of the records that are due, checks of the state
 // hash, and ticks.
-func (n *Node) runExpirySweeps(ctx context.Context) {
+func (s *Sweeper) Run(ctx context.Context) {
 	checked := time.Now()
 	for !sleep.UntilBoundary(ctx, sweepEvery) {
-		if n.checkIsEstablishedLeader() != nil {
+		if s.Host.CheckIsEstablishedLeader() != nil {
 			continue
 		}
 
 		throttle := newSweepThrottle(time.Now())
-		throttle.matched = n.writes.Load()
-		for n.hasRecordsToSweep() && n.checkIsEstablishedLeader() == nil && ctx.Err() == nil {
-			newWrites := min(n.writes.Load()-throttle.matched, fsm.MaxSweep)
+		throttle.matched = s.Host.Writes()
+		for s.hasRecordsToSweep() && s.Host.CheckIsEstablishedLeader() == nil && ctx.Err() == nil {
+			newWrites := min(s.Host.Writes()-throttle.matched, fsm.MaxSweep)
 			throttle.matched += newWrites
 			sweep := []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: throttle.nextSweepSize(newWrites)}}
-			n.prefetchRecordsForCommands(sweep, 0)
+			s.Host.ReadAheadFor(sweep)
 
 			began := time.Now()
-			o := n.proposeOnce(ctx, sweep)
+			o := s.Host.ProposeOnce(ctx, sweep)
 			if o.Fate != proposal.Committed || !o.Decision.Results[0].More {
 				break // the rest is tried again next time
 			}
 
 			took := time.Since(began)
-			throttle.adaptToBacklog(time.Now(), n.fsm.SweepTimePerRecord())
-			checked = n.checkStateHashIfDue(ctx, checked)
-			n.pauseAfterSweep(ctx, &throttle, took)
+			throttle.adaptToBacklog(time.Now(), s.State.SweepTimePerRecord())
+			checked = s.checkStateHashIfDue(ctx, checked)
+			s.pauseAfterSweep(ctx, &throttle, took)
 		}
 
-		checked = n.checkStateHashIfDue(ctx, checked)
-		n.proposeTickAfterExpiry(ctx)
+		checked = s.checkStateHashIfDue(ctx, checked)
+		s.proposeTickAfterExpiry(ctx)
 	}
 }
 
 // pauseAfterSweep pauses, and for longer if calls come meanwhile. Records that stay a
 // little longer only take space, so calls go first unless a disk is low on space.
-func (n *Node) pauseAfterSweep(ctx context.Context, p *sweepThrottle, took time.Duration) {
-	before := n.commands.Load()
-	n.pauseSweepsUnlessWritesPileUp(ctx, p, p.pauseFactor*took)
-	if n.commands.Load() != before && !n.isAnyDiskLowOnSpace() {
-		n.pauseSweepsUnlessWritesPileUp(ctx, p, p.slowDownForCallers(time.Now(), took))
+func (s *Sweeper) pauseAfterSweep(ctx context.Context, p *sweepThrottle, took time.Duration) {
+	before := s.Host.Commands()
+	s.pauseSweepsUnlessWritesPileUp(ctx, p, p.pauseFactor*took)
+	if s.Host.Commands() != before && !s.Host.IsAnyDiskLowOnSpace() {
+		s.pauseSweepsUnlessWritesPileUp(ctx, p, p.slowDownForCallers(time.Now(), took))
 	}
 }
 
 // pauseSweepsUnlessWritesPileUp pauses for d, but only until the records written meanwhile fill a sweep.
 // Otherwise a high load would add more than the sweeps can remove.
-func (n *Node) pauseSweepsUnlessWritesPileUp(ctx context.Context, p *sweepThrottle, d time.Duration) {
-	for end := time.Now().Add(d); d > 0 && ctx.Err() == nil && n.writes.Load()-p.matched < fsm.MaxSweep; d = time.Until(end) {
+func (s *Sweeper) pauseSweepsUnlessWritesPileUp(ctx context.Context, p *sweepThrottle, d time.Duration) {
+	for end := time.Now().Add(d); d > 0 && ctx.Err() == nil && s.Host.Writes()-p.matched < fsm.MaxSweep; d = time.Until(end) {
 		_ = sleep.For(ctx, min(d, sweepPausePollEvery))
 	}
 }
@@ -131,46 +147,46 @@ func (n *Node) pauseSweepsUnlessWritesPileUp(ctx context.Context, p *sweepThrott
 // proposeTickAfterExpiry adds an entry to a quiet log when a lease or a ttl has ended. People who watch
 // events learn only from an entry that a claim has become uncertain, and only an entry
 // removes expired responses.
-func (n *Node) proposeTickAfterExpiry(ctx context.Context) {
-	now, ended := n.leases.Read(), false
-	n.fsm.Read(func(m *fsm.Machine) {
-		ended = m.AnyLapsed(m.Moment().Lease, now) || m.ResponsesDue(n.clock.EstimateNow(m.Now()))
+func (s *Sweeper) proposeTickAfterExpiry(ctx context.Context) {
+	now, ended := s.Leases.Read(), false
+	s.State.Read(func(m *fsm.Machine) {
+		ended = m.AnyLapsed(m.Moment().Lease, now) || m.ResponsesDue(s.Clock.EstimateNow(m.Now()))
 	})
 	if ended {
-		n.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_TICK}})
+		s.Host.ProposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_TICK}})
 	}
 }
 
 // checkStateHashIfDue proposes a check of the state hash if the last check was long ago. It returns the
 // time of the last check.
-func (n *Node) checkStateHashIfDue(ctx context.Context, last time.Time) time.Time {
+func (s *Sweeper) checkStateHashIfDue(ctx context.Context, last time.Time) time.Time {
 	now := time.Now()
 	if now.Sub(last) < stateHashCheckEvery {
 		return last
 	}
-	n.proposeStateHashCheck(ctx)
+	s.proposeStateHashCheck(ctx)
 	return now
 }
 
-func (n *Node) hasRecordsToSweep() (due bool) {
-	n.fsm.Read(func(m *fsm.Machine) {
+func (s *Sweeper) hasRecordsToSweep() (due bool) {
+	s.State.Read(func(m *fsm.Machine) {
 		t, ok := m.NextDue()
-		due = ok && t <= n.clock.EstimateNow(m.Now())
+		due = ok && t <= s.Clock.EstimateNow(m.Now())
 	})
 	return due
 }
 
 // proposeStateHashCheck puts the state hash of the last tick into the log, if anything was decided since. A
 // replica with another hash then halts.
-func (n *Node) proposeStateHashCheck(ctx context.Context) {
+func (s *Sweeper) proposeStateHashCheck(ctx context.Context) {
 	var tick *fsm.Command
-	n.fsm.Read(func(m *fsm.Machine) {
+	s.State.Read(func(m *fsm.Machine) {
 		index, hash := m.LastTick()
 		if m.Index() > index {
 			tick = &fsm.Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash}
 		}
 	})
 	if tick != nil {
-		n.proposeOnce(ctx, []*fsm.Command{tick})
+		s.Host.ProposeOnce(ctx, []*fsm.Command{tick})
 	}
 }

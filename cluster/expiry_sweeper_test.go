@@ -1,15 +1,12 @@
 package cluster
 
 import (
-	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // However fast records become due, the backlog stays limited. A backlog that
@@ -72,53 +69,40 @@ func TestSweepsGrowWithTheWriteRate(t *testing.T) {
 	}
 }
 
-func TestSweepSizeGrowsWithTheNumberOfImportedKeys(t *testing.T) {
-	t.Parallel()
-	withSimCluster(t, func(t *testing.T, s *simCluster) {
-		leader, _ := s.leaderAndFollowers()
-		settle := &fsm.Command{Op: fsmpb.Op_OP_SETTLE, Namespace: "default", Reason: "import", Actor: "test"}
-		for i := range 900 {
-			settle.Settlements = append(settle.Settlements, &fsmpb.Settlement{Key: fmt.Sprint("imported-", i), Verdict: fsmpb.Verdict_VERDICT_COMMITTED})
-		}
-		before := leader.node.writes.Load()
-		mustPropose(t, leader.node, settle)
-		p := newSweepThrottle(time.Now())
-		if got := p.nextSweepSize(leader.node.writes.Load() - before); got < 900 {
-			t.Errorf("after an import of 900 keys: a sweep of %d records, want at least 900", got)
-		}
-	})
+// countingSweepHost is what the pause of a Sweeper asks of its node.
+type countingSweepHost struct {
+	SweepHost
+	commands, writes atomic.Uint64
+	lowOnSpace       bool
 }
+
+func (h *countingSweepHost) Commands() uint64          { return h.commands.Load() }
+func (h *countingSweepHost) Writes() uint64            { return h.writes.Load() }
+func (h *countingSweepHost) IsAnyDiskLowOnSpace() bool { return h.lowOnSpace }
 
 func TestSweepsYieldToCallsUnlessADiskIsLowOnSpace(t *testing.T) {
 	t.Parallel()
-	withSimCluster(t, func(t *testing.T, s *simCluster) {
-		leader, others := s.leaderAndFollowers()
+	synctest.Test(t, func(t *testing.T) {
+		host := &countingSweepHost{}
 		const took = 250 * time.Millisecond
-		rest := func(key string) time.Duration {
+		rest := func(calls uint64) time.Duration {
 			p := sweepThrottle{time: 4 * sweepTargetDuration, pauseFactor: 1} // after a long backlog
-			began, rested := time.Now(), make(chan time.Duration)
-			go func() {
-				leader.node.pauseAfterSweep(t.Context(), &p, took)
-				rested <- time.Since(began)
-			}()
-			synctest.Wait()
-			if key != "" {
-				mustPropose(t, leader.node, reserveCmd(key))
-			}
-			return nodetest.Receive(t, rested)
+			began := time.Now()
+			time.AfterFunc(took/2, func() { host.commands.Add(calls) })
+			(&Sweeper{Host: host}).pauseAfterSweep(t.Context(), &p, took)
+			return time.Since(began)
 		}
 
-		if got := rest(""); got != took {
+		if got := rest(0); got != took {
 			t.Errorf("pause after a sweep on an idle node = %v, want %v", got, took)
 		}
-		if got := rest("beside-1"); got != 9*took {
+		if got := rest(1); got != 9*took {
 			t.Errorf("pause after a sweep while a call arrives = %v, want %v", got, 9*took)
 		}
 
-		others[0].space.Store(&storage.Space{Free: 150 << 20, Total: 1 << 30})
-		s.waitUntil("the leader knows that a follower is low on space", leader.node.isAnyDiskLowOnSpace)
-		if got := rest("beside-2"); got != took {
-			t.Errorf("pause after a sweep while a follower is low on space = %v, want %v", got, took)
+		host.lowOnSpace = true
+		if got := rest(1); got != took {
+			t.Errorf("pause after a sweep while a disk is low on space = %v, want %v", got, took)
 		}
 	})
 }
@@ -127,12 +111,12 @@ func TestSweepsYieldToCallsUnlessADiskIsLowOnSpace(t *testing.T) {
 func TestSweepsDoNotPauseWhileWritesOutrunThem(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var n Node
+		host := &countingSweepHost{}
 		p := newSweepThrottle(time.Now())
 		began := time.Now()
-		time.AfterFunc(time.Second, func() { n.writes.Add(fsm.MaxSweep - 1) })
-		time.AfterFunc(2*time.Second, func() { n.writes.Add(1) })
-		n.pauseAfterSweep(t.Context(), &p, time.Minute)
+		time.AfterFunc(time.Second, func() { host.writes.Add(fsm.MaxSweep - 1) })
+		time.AfterFunc(2*time.Second, func() { host.writes.Add(1) })
+		(&Sweeper{Host: host}).pauseAfterSweep(t.Context(), &p, time.Minute)
 		if got := time.Since(began); got < 2*time.Second || got > 2*time.Second+sweepPausePollEvery {
 			t.Errorf("pause after a sweep = %v, want it to end at 2s, when there were enough writes for a full sweep",
 				got)

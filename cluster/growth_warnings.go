@@ -26,22 +26,22 @@ const (
 )
 
 // watchGrowth posts the warnings about the size of the state.
-func (n *Node) watchGrowth(ctx context.Context) {
+func (d *Disk) watchGrowth(ctx context.Context) {
 	for pause := growthCheckEvery; sleep.For(ctx, pause) == nil; {
 		began := time.Now()
-		size := n.store.StateSize()
+		size := d.Store.StateSize()
 		if size.Tables == 0 {
 			continue // it is in memory, or tiny
 		}
 
 		var survey *fsm.GrowthSurvey
 		var records int64
-		n.fsm.Read(func(m *fsm.Machine) { survey, records = m.SurveyGrowth(), m.RecordCount() })
+		d.State.Read(func(m *fsm.Machine) { survey, records = m.SurveyGrowth(), m.RecordCount() })
 		growth := survey.Forecast(float64(size.Responses), func() bool { return ctx.Err() != nil })
 
-		disk := diskGrowthWarnings(n.diskSpace(), size, growth, n.facts.outgrowsDisk.Load())
-		n.facts.outgrowsDisk.Store(len(disk) > 0)
-		n.SetWarnings("growth", append(disk, keyFilterSizeWarnings(records, n.cfg.MemoryLimit)...)...)
+		disk := diskGrowthWarnings(d.Host.DiskSpace(), size, growth, d.outgrowsDisk.Load())
+		d.outgrowsDisk.Store(len(disk) > 0)
+		d.Host.SetWarnings("growth", append(disk, keyFilterSizeWarnings(records, d.MemoryLimit)...)...)
 		pause = max(growthCheckEvery, growthCheckPause*time.Since(began))
 	}
 }

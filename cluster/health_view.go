@@ -26,7 +26,6 @@ type ownNodeHealthFacts struct {
 	findings         latest.Value[health.Findings]      // by watchWriteProgress
 	outOfDescriptors atomic.Bool                        // by watchFileDescriptors
 	snapshotRefused  atomic.Bool                        // a leader has offered a snapshot to this full disk
-	outgrowsDisk     atomic.Bool                        // by watchGrowth
 }
 
 // diskSpaceFacts is about the data disk of this node.

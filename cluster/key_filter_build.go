@@ -3,23 +3,23 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math"
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/sleep"
 )
 
-// How a node builds the key filter, which shows without a disk read that a key is new, and what it does until then.
-
 const (
-	// staleFilterCheckEvery is how often runKeyFilterRebuilds checks whether the filter for absent keys has
+	// staleFilterCheckEvery is how often Run checks whether the filter for absent keys has
 	// become stale, because most of its keys were removed.
 	staleFilterCheckEvery = time.Minute
-	// minRecordsToLog is the number of records from which runKeyFilterRebuilds says when it is done.
+	// minRecordsToLog is the number of records from which Run says when it is done.
 	minRecordsToLog = 100_000
 	// filterProgressEvery is how often the first build logs its progress. deploy/rollout.sh reads it.
 	filterProgressEvery = 10 * time.Second
@@ -31,11 +31,27 @@ const (
 	// maxRecordsForUsualCache have filters that fit into the usual cache.
 	maxRecordsForUsualCache = 4_000_000
 
-	readyCheckFilter = "filter"
+	filterWarnings = "filter" // the source of the warnings
+
 )
 
-// runningKeyFilterBuild holds the first build after a start while that runs.
-type runningKeyFilterBuild struct{ atomic.Pointer[fsm.Filling] }
+// KeyFilterHost is what a KeyFilter needs of its node.
+type KeyFilterHost interface {
+	IsCaughtUp() bool
+	SetWarnings(source string, warnings ...idem.Warning)
+}
+
+// KeyFilter builds the key filter of each node, which shows without a disk read that a key is new.
+type KeyFilter struct {
+	Host         KeyFilterHost
+	State        *apply.State
+	Store        *storage.Store
+	Log          *slog.Logger
+	MemoryLimit  int64 // bytes; 0: any number
+	LittleMemory bool  // for tests: the filters of the tables do not fit
+
+	firstBuild atomic.Pointer[fsm.Filling] // the first build after a start, while that runs
+}
 
 // backgroundScanThrottle lets the first build of the key filter and the check of the records leave the
 // processor and the disk to callers. While they keep the node busy, it pauses for as long as it has
@@ -60,8 +76,8 @@ func (t *backgroundScanThrottle) nextPause(now time.Time, busy bool) time.Durati
 
 // shouldThrottleKeyFilterBuild reports whether callers gain from a pause. They do not if they wait for the
 // build, or for this node to catch up, which is several times faster with the filter.
-func (n *Node) shouldThrottleKeyFilterBuild(records int64) bool {
-	return n.hasMemoryForTableFilters(records) && n.isCaughtUp() && n.Busy()
+func (k *KeyFilter) shouldThrottleKeyFilterBuild(records int64) bool {
+	return k.hasMemoryForTableFilters(records) && k.Host.IsCaughtUp() && k.State.Busy()
 }
 
 // tableFiltersFitInMemory reports whether the memory allows the filters of the tables beside the
@@ -71,11 +87,12 @@ func tableFiltersFitInMemory(records, memoryLimit int64) bool {
 		memoryBesideFilters+2*storage.FilterBytes*records <= memoryLimit
 }
 
-func (n *Node) hasMemoryForTableFilters(records int64) bool {
-	if n.cfg.littleMemory {
+// hasMemoryForTableFilters is tableFiltersFitInMemory for this node.
+func (k *KeyFilter) hasMemoryForTableFilters(records int64) bool {
+	if k.LittleMemory {
 		return records == 0
 	}
-	return tableFiltersFitInMemory(records, n.cfg.MemoryLimit)
+	return tableFiltersFitInMemory(records, k.MemoryLimit)
 }
 
 // maxKeyFilterBytes returns the memory for one key filter. A node has two while it builds or receives one,
@@ -102,18 +119,18 @@ func keyFilterSizeWarnings(records, memoryLimit int64) []idem.Warning {
 	}}
 }
 
-// runKeyFilterRebuilds reads the whole state in the background, after the start and whenever
+// Run reads the whole state in the background, after the start and whenever
 // the filter for absent keys has become stale. It rebuilds the filter from the
 // indexes, and then checks the records against the state hash.
-func (n *Node) runKeyFilterRebuilds(ctx context.Context) {
-	for stale := true; ctx.Err() == nil; stale = n.isKeyFilterStale() {
+func (k *KeyFilter) Run(ctx context.Context) {
+	for stale := true; ctx.Err() == nil; stale = k.isKeyFilterStale() {
 		if stale {
-			f, err := n.buildKeyFilter(ctx)
+			f, err := k.buildKeyFilter(ctx)
 			if f != nil {
-				err = n.verifyRecordsAgainstStateHash(ctx, f)
+				err = k.verifyRecordsAgainstStateHash(ctx, f)
 			}
 			if err != nil {
-				n.fsm.HaltOnce(n.store.States.Damaged(err))
+				k.State.HaltOnce(k.Store.States.Damaged(err))
 				return
 			}
 		}
@@ -121,14 +138,14 @@ func (n *Node) runKeyFilterRebuilds(ctx context.Context) {
 	}
 }
 
-func (n *Node) isKeyFilterStale() (stale bool) {
-	n.fsm.Read(func(m *fsm.Machine) { stale = m.FilterIsStale() })
+func (k *KeyFilter) isKeyFilterStale() (stale bool) {
+	k.State.Read(func(m *fsm.Machine) { stale = m.FilterIsStale() })
 	return stale
 }
 
 // buildKeyFilter gives the machine a new filter. It returns the build, whose records are not
 // checked yet, or nil if it has not finished.
-func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
+func (k *KeyFilter) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 	var (
 		m       *fsm.Machine // a snapshot may replace it during the build
 		build   *fsm.Filling
@@ -136,25 +153,25 @@ func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 		first   bool
 		began   time.Time
 	)
-	n.fsm.Update(func(current *fsm.Machine) {
+	k.State.Update(func(current *fsm.Machine) {
 		m = current
 		build, records, first, began = m.Fill(), m.RecordCount(), !m.HasFilter(), time.Now()
 	})
 
 	stop := func() bool { return ctx.Err() != nil }
 	if first {
-		defer n.store.States.CacheTableFilters(records, n.hasMemoryForTableFilters(records))()
-		n.keyFilterBuild.Store(build)
-		defer n.keyFilterBuild.Store(nil)
-		defer n.SetWarnings(readyCheckFilter)
+		defer k.Store.States.CacheTableFilters(records, k.hasMemoryForTableFilters(records))()
+		k.firstBuild.Store(build)
+		defer k.firstBuild.Store(nil)
+		defer k.Host.SetWarnings(filterWarnings)
 		reported, throttle := began, backgroundScanThrottle{began}
 		stop = func() bool {
-			if pause := throttle.nextPause(time.Now(), n.shouldThrottleKeyFilterBuild(records)); pause > 0 {
+			if pause := throttle.nextPause(time.Now(), k.shouldThrottleKeyFilterBuild(records)); pause > 0 {
 				_ = sleep.For(ctx, pause)
 			}
 			if time.Since(reported) >= filterProgressEvery {
 				reported = time.Now()
-				n.reportKeyFilterProgress(build)
+				k.reportKeyFilterProgress(build)
 			}
 			return ctx.Err() != nil
 		}
@@ -166,72 +183,54 @@ func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 	}
 
 	var addLate func()
-	n.fsm.Update(func(*fsm.Machine) { addLate = build.TakeLate() })
+	k.State.Update(func(*fsm.Machine) { addLate = build.TakeLate() })
 	addLate()
-	n.fsm.Update(func(*fsm.Machine) { m.Filled(build) })
+	k.State.Update(func(*fsm.Machine) { m.Filled(build) })
 
 	if records >= minRecordsToLog {
-		n.log.Info("the filter for new keys is full", "records", records, "took", time.Since(began).Round(time.Millisecond))
+		k.Log.Info("the filter for new keys is full", "records", records, "took", time.Since(began).Round(time.Millisecond))
 	}
 	return build, nil
 }
 
 // verifyRecordsAgainstStateHash compares the records of a build with the state hash. Nobody waits for that,
 // so it also yields to a node that catches up.
-func (n *Node) verifyRecordsAgainstStateHash(ctx context.Context, f *fsm.Filling) error {
+func (k *KeyFilter) verifyRecordsAgainstStateHash(ctx context.Context, f *fsm.Filling) error {
 	began := time.Now()
 	throttle := backgroundScanThrottle{began}
 	whole, err := f.CheckRecords(func() bool {
-		if pause := throttle.nextPause(time.Now(), n.Busy() || !n.isCaughtUp()); pause > 0 {
+		if pause := throttle.nextPause(time.Now(), k.State.Busy() || !k.Host.IsCaughtUp()); pause > 0 {
 			_ = sleep.For(ctx, pause)
 		}
 		return ctx.Err() != nil
 	})
 	if _, records := f.Progress(); whole && err == nil && records >= minRecordsToLog {
-		n.log.Info("the records match the state hash", "records", records, "took", time.Since(began).Round(time.Millisecond))
+		k.Log.Info("the records match the state hash", "records", records, "took", time.Since(began).Round(time.Millisecond))
 	}
 	return err
 }
 
-func (n *Node) reportKeyFilterProgress(f *fsm.Filling) {
+func (k *KeyFilter) reportKeyFilterProgress(f *fsm.Filling) {
 	read, records := f.Progress()
-	n.log.Info("building the key filter", "read", read, "records", records)
-	if n.hasMemoryForTableFilters(records) {
+	k.Log.Info("building the key filter", "read", read, "records", records)
+	if k.hasMemoryForTableFilters(records) {
 		return
 	}
-	n.SetWarnings(readyCheckFilter, idem.Warning{
-		Kind: "filling_filter", Summary: "new keys are slow", Detail: n.describeKeyFilterProgress(records),
+	k.Host.SetWarnings(filterWarnings, idem.Warning{
+		Kind: "filling_filter", Summary: "new keys are slow", Detail: k.describeKeyFilterProgress(records),
 		Remedy: "wait for it before you restart another node, or give the node more memory",
 	})
 }
 
-func (n *Node) describeKeyFilterProgress(records int64) string {
+// describeKeyFilterProgress says how far the first build is, and why new keys are slow until its end.
+func (k *KeyFilter) describeKeyFilterProgress(records int64) string {
 	var read int64
-	if f := n.keyFilterBuild.Load(); f != nil {
+	if f := k.firstBuild.Load(); f != nil {
 		read, records = f.Progress()
 	}
 	needed := memoryBesideFilters + 2*storage.FilterBytes*records
 	return fmt.Sprintf("the filter for new keys has %d of %d records; "+
 		"until it is full each new key costs a disk read, "+
 		"because the node may use %d MiB of memory and would need %d",
-		read, records, n.cfg.MemoryLimit>>20, needed>>20)
-}
-
-// whyWaitingForKeyFilter says why this node waits for its filter before it is ready, or returns "". It
-// waits only while callers have another node: a leader that serves them, and never waits.
-func (n *Node) whyWaitingForKeyFilter() string {
-	var records int64
-	n.fsm.Read(func(m *fsm.Machine) {
-		if !m.HasFilter() {
-			records = m.RecordCount()
-		}
-	})
-	if n.hasMemoryForTableFilters(records) || n.isLeader() {
-		return ""
-	}
-	leader, known := n.peers.lastPong(n.Leader())
-	if known && (leader.missed || !leader.pong.Votes()) {
-		return ""
-	}
-	return n.describeKeyFilterProgress(records)
+		read, records, k.MemoryLimit>>20, needed>>20)
 }

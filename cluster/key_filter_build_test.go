@@ -39,17 +39,17 @@ func TestAKeyFilterBuildDoesNotYieldOnANodeThatIsBehind(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		leader, others := s.leaderAndFollowers()
 		n := others[0].node
-		if n.shouldThrottleKeyFilterBuild(1) {
+		if n.keyFilter.shouldThrottleKeyFilterBuild(1) {
 			t.Error("building the key filter is throttled on a quiet node")
 		}
 		defer s.startBackgroundWrites(leader.node)()
 		s.waitUntil("the follower is busy", n.Busy)
-		if !n.shouldThrottleKeyFilterBuild(1) {
+		if !n.keyFilter.shouldThrottleKeyFilterBuild(1) {
 			t.Error("building the key filter is not throttled on a busy node")
 		}
 		synctest.Wait()
 		n.behind.Store(true)
-		if n.shouldThrottleKeyFilterBuild(1) {
+		if n.keyFilter.shouldThrottleKeyFilterBuild(1) {
 			t.Error("building the key filter is throttled on a node that is behind")
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/apply"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/sleep"
@@ -20,12 +21,23 @@ const (
 	minKeysPerFlush    = 1_000
 	maxReplayBatch     = 200     // keys in one command: each costs a record write, and other calls wait meanwhile
 	maxReplayKeys      = 100_000 // waiting keys; replays of further keys are not counted
+	flushCallTimeout   = 5 * time.Second
 	finalFlushTimeout  = 500 * time.Millisecond
 )
+
+// ReplayHost is what a replayedResponseCounter needs of its node.
+type ReplayHost interface {
+	HasCaughtUpSinceStart() bool
+	ProposeWithRetry(context.Context, []*fsm.Command) error
+}
 
 // replayedResponseCounter counts the replays that this node has served, until they are added
 // through the log.
 type replayedResponseCounter struct {
+	host   ReplayHost
+	state  *apply.State
+	nodeID string
+
 	mu      sync.Mutex
 	counts  map[replayedRecordID]*fsmpb.ReplayCount
 	waiting []replayedRecordID // the keys of counts, longest waiting first
@@ -40,8 +52,12 @@ type replayedRecordID struct {
 	token          uint64
 }
 
-func newReplayedResponseCounter() *replayedResponseCounter {
-	return &replayedResponseCounter{counts: map[replayedRecordID]*fsmpb.ReplayCount{}, adding: make(chan struct{}, 1)}
+// newReplayedResponseCounter returns the counter of the node with this id.
+func newReplayedResponseCounter(host ReplayHost, state *apply.State, nodeID string) *replayedResponseCounter {
+	return &replayedResponseCounter{
+		host: host, state: state, nodeID: nodeID,
+		counts: map[replayedRecordID]*fsmpb.ReplayCount{}, adding: make(chan struct{}, 1),
+	}
 }
 
 // countReplaysIn counts the replays in a decision that this node returns to its caller.
@@ -94,24 +110,23 @@ func (c *replayedResponseCounter) takeOldest(limit int) (counts []*fsmpb.ReplayC
 }
 
 // runReplayCountFlusher adds the counted replays through the log, about once a second.
-func (n *Node) runReplayCountFlusher(ctx context.Context) {
+func (c *replayedResponseCounter) runReplayCountFlusher(ctx context.Context) {
 	for !sleep.UntilBoundary(ctx, flushReplaysEvery) {
-		n.proposeReplayCounts(ctx, n.replayCounter.keysPerFlush())
+		c.proposeReplayCounts(ctx, c.keysPerFlush())
 	}
 }
 
 // flushReplayCountsOnClose adds all remaining counts before this node stops.
-func (n *Node) flushReplayCountsOnClose(ctx context.Context) {
+func (c *replayedResponseCounter) flushReplayCountsOnClose(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, finalFlushTimeout)
 	defer cancel()
-	n.proposeReplayCounts(ctx, maxReplayKeys)
+	c.proposeReplayCounts(ctx, maxReplayKeys)
 }
 
 // proposeReplayCounts adds the counts of up to limit keys, in batches that are numbered for
 // each node. A batch with an unknown result is sent again under the same number, so
 // that nothing counts twice.
-func (n *Node) proposeReplayCounts(ctx context.Context, limit int) {
-	c := n.replayCounter
+func (c *replayedResponseCounter) proposeReplayCounts(ctx context.Context, limit int) {
 	select {
 	case c.adding <- struct{}{}:
 		defer func() { <-c.adding }()
@@ -121,7 +136,7 @@ func (n *Node) proposeReplayCounts(ctx context.Context, limit int) {
 
 	for ctx.Err() == nil {
 		if c.batch == nil {
-			if !n.caughtUp.Load() {
+			if !c.host.HasCaughtUpSinceStart() {
 				return // the number of the last batch before the restart is not known yet
 			}
 			counts := c.takeOldest(min(limit, maxReplayBatch))
@@ -129,12 +144,12 @@ func (n *Node) proposeReplayCounts(ctx context.Context, limit int) {
 				return
 			}
 			limit -= len(counts)
-			c.sequence = max(c.sequence, n.lastReplayCountBatchNumber()) + 1
-			c.batch = &fsmpb.ReplayBatch{NodeId: n.cfg.NodeID, Sequence: c.sequence, Counts: counts}
+			c.sequence = max(c.sequence, c.lastReplayCountBatchNumber()) + 1
+			c.batch = &fsmpb.ReplayBatch{NodeId: c.nodeID, Sequence: c.sequence, Counts: counts}
 		}
 
-		call, cancel := context.WithTimeout(ctx, defaultCallTimeout)
-		_, err := n.proposeWithRetry(call, []*fsm.Command{{Op: fsmpb.Op_OP_REPLAYS, Replays: c.batch}})
+		call, cancel := context.WithTimeout(ctx, flushCallTimeout)
+		err := c.host.ProposeWithRetry(call, []*fsm.Command{{Op: fsmpb.Op_OP_REPLAYS, Replays: c.batch}})
 		cancel()
 		if err != nil {
 			return
@@ -145,7 +160,7 @@ func (n *Node) proposeReplayCounts(ctx context.Context, limit int) {
 
 // lastReplayCountBatchNumber returns the number of the last batch that this node's state
 // machine has applied.
-func (n *Node) lastReplayCountBatchNumber() (seq uint64) {
-	n.fsm.Read(func(m *fsm.Machine) { seq = m.ReplaySequence(n.cfg.NodeID) })
+func (c *replayedResponseCounter) lastReplayCountBatchNumber() (seq uint64) {
+	c.state.Read(func(m *fsm.Machine) { seq = m.ReplaySequence(c.nodeID) })
 	return seq
 }
