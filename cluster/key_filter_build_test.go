@@ -7,49 +7,26 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/maintenance"
 	"github.com/onced/onced/idem"
 )
-
-func TestAKeyFilterBuildPausesOnlyOnABusyNode(t *testing.T) {
-	t.Parallel()
-	now := time.Unix(1, 0)
-	pace := backgroundScanThrottle{now}
-	for i, step := range []struct {
-		worked time.Duration
-		busy   bool
-		want   time.Duration
-	}{
-		{scanWorkSlice / 2, true, 0},
-		{scanWorkSlice / 2, true, scanWorkSlice},
-		{scanWorkSlice, true, scanWorkSlice},
-		{scanWorkSlice, false, 0},
-		{time.Minute, true, 2 * scanWorkSlice},
-	} {
-		now = now.Add(step.worked)
-		got := pace.nextPause(now, step.busy)
-		if got != step.want {
-			t.Errorf("step %d: the key filter's build pauses for %s, want %s", i, got, step.want)
-		}
-		now = now.Add(got)
-	}
-}
 
 func TestAKeyFilterBuildDoesNotYieldOnANodeThatIsBehind(t *testing.T) {
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		leader, others := s.leaderAndFollowers()
 		n := others[0].node
-		if n.keyFilter.shouldThrottleKeyFilterBuild(1) {
+		if n.keyFilter.ShouldThrottle(1) {
 			t.Error("building the key filter is throttled on a quiet node")
 		}
 		defer s.startBackgroundWrites(leader.node)()
 		s.waitUntil("the follower is busy", n.Busy)
-		if !n.keyFilter.shouldThrottleKeyFilterBuild(1) {
+		if !n.keyFilter.ShouldThrottle(1) {
 			t.Error("building the key filter is not throttled on a busy node")
 		}
 		synctest.Wait()
 		n.behind.Store(true)
-		if n.keyFilter.shouldThrottleKeyFilterBuild(1) {
+		if n.keyFilter.ShouldThrottle(1) {
 			t.Error("building the key filter is throttled on a node that is behind")
 		}
 	})
@@ -61,7 +38,7 @@ func TestALowMemoryFollowerIsNotReadyWithoutItsKeyFilter(t *testing.T) {
 		records, limit int64
 		fit            bool
 	}{{1000, 1 << 20, true}, {100e6, 800 << 20, true}, {1400e6, 4 << 30, false}, {1400e6, 8 << 30, true}, {1400e6, 0, true}} {
-		if got := tableFiltersFitInMemory(c.records, c.limit); got != c.fit {
+		if got := maintenance.TableFiltersFitInMemory(c.records, c.limit); got != c.fit {
 			t.Errorf("the filters of %d records fit into %d bytes: %v, want %v", c.records, c.limit, got, c.fit)
 		}
 	}

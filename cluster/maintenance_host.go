@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 
+	"github.com/onced/onced/cluster/internal/maintenance"
 	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -10,16 +11,16 @@ import (
 
 // Where a Node and the jobs of package maintenance meet.
 
-func (n *Node) newSweeper() *Sweeper {
-	return &Sweeper{Host: nodeAsMaintenanceHost{n}, State: n.fsm, Clock: n.clock, Leases: n.leases}
+func (n *Node) newSweeper() *maintenance.Sweeper {
+	return &maintenance.Sweeper{Host: nodeAsMaintenanceHost{n}, State: n.fsm, Clock: n.clock, Leases: n.leases}
 }
 
-func (n *Node) newDiskMaintenance() *Disk {
-	return &Disk{Host: nodeAsMaintenanceHost{n}, State: n.fsm, Store: n.store, Log: n.log, MemoryLimit: n.cfg.MemoryLimit}
+func (n *Node) newDiskMaintenance() *maintenance.Disk {
+	return &maintenance.Disk{Host: nodeAsMaintenanceHost{n}, State: n.fsm, Store: n.store, Log: n.log, MemoryLimit: n.cfg.MemoryLimit}
 }
 
-func (n *Node) newKeyFilter() *KeyFilter {
-	return &KeyFilter{
+func (n *Node) newKeyFilter() *maintenance.KeyFilter {
+	return &maintenance.KeyFilter{
 		Host: nodeAsMaintenanceHost{n}, State: n.fsm, Store: n.store, Log: n.log,
 		MemoryLimit: n.cfg.MemoryLimit, LittleMemory: n.cfg.littleMemory,
 	}
@@ -85,14 +86,14 @@ func (n *Node) whyWaitingForKeyFilter() string {
 			records = m.RecordCount()
 		}
 	})
-	if n.keyFilter.hasMemoryForTableFilters(records) || n.isLeader() {
+	if n.keyFilter.HasMemoryForTableFilters(records) || n.isLeader() {
 		return ""
 	}
 	leader, known := n.peers.lastPong(n.Leader())
 	if known && (leader.missed || !leader.pong.Votes()) {
 		return ""
 	}
-	return n.keyFilter.describeKeyFilterProgress(records)
+	return n.keyFilter.DescribeProgress(records)
 }
 
 const readyCheckFilter = "filter"

@@ -22,6 +22,6 @@ func (n *Node) ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, replayed []int)
 	})
 	n.throttleDuplicatesReadFromDisk(n.ctx, diskReads)
 	n.localResponses.Add(uint64(len(replayed)))
-	n.replayCounter.countReplaysIn(d)
+	n.replayCounter.CountReplaysIn(d)
 	return d, replayed
 }

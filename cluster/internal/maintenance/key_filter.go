@@ -1,4 +1,4 @@
-package cluster
+package maintenance
 
 import (
 	"context"
@@ -74,39 +74,39 @@ func (t *backgroundScanThrottle) nextPause(now time.Time, busy bool) time.Durati
 	return pause
 }
 
-// shouldThrottleKeyFilterBuild reports whether callers gain from a pause. They do not if they wait for the
+// ShouldThrottle reports whether callers gain from a pause. They do not if they wait for the
 // build, or for this node to catch up, which is several times faster with the filter.
-func (k *KeyFilter) shouldThrottleKeyFilterBuild(records int64) bool {
-	return k.hasMemoryForTableFilters(records) && k.Host.IsCaughtUp() && k.State.Busy()
+func (k *KeyFilter) ShouldThrottle(records int64) bool {
+	return k.HasMemoryForTableFilters(records) && k.Host.IsCaughtUp() && k.State.Busy()
 }
 
-// tableFiltersFitInMemory reports whether the memory allows the filters of the tables beside the
+// TableFiltersFitInMemory reports whether the memory allows the filters of the tables beside the
 // node's own, which is being built. Without them each new key costs a disk read.
-func tableFiltersFitInMemory(records, memoryLimit int64) bool {
+func TableFiltersFitInMemory(records, memoryLimit int64) bool {
 	return records <= maxRecordsForUsualCache || memoryLimit == 0 ||
 		memoryBesideFilters+2*storage.FilterBytes*records <= memoryLimit
 }
 
-// hasMemoryForTableFilters is tableFiltersFitInMemory for this node.
-func (k *KeyFilter) hasMemoryForTableFilters(records int64) bool {
+// HasMemoryForTableFilters is TableFiltersFitInMemory for this node.
+func (k *KeyFilter) HasMemoryForTableFilters(records int64) bool {
 	if k.LittleMemory {
 		return records == 0
 	}
-	return tableFiltersFitInMemory(records, k.MemoryLimit)
+	return TableFiltersFitInMemory(records, k.MemoryLimit)
 }
 
-// maxKeyFilterBytes returns the memory for one key filter. A node has two while it builds or receives one,
+// MaxKeyFilterBytes returns the memory for one key filter. A node has two while it builds or receives one,
 // and the last third is for the tables' filters and for garbage.
-func maxKeyFilterBytes(memoryLimit int64) int {
+func MaxKeyFilterBytes(memoryLimit int64) int {
 	if memoryLimit == 0 {
 		return math.MaxInt
 	}
 	return int(min(math.MaxInt, max((memoryLimit-memoryBesideFilters)/3, memoryLimit/32, fsm.MinKeyFilterBytes)))
 }
 
-// keyFilterSizeWarnings returns a warning if there are more records than the key filter may cover.
-func keyFilterSizeWarnings(records, memoryLimit int64) []idem.Warning {
-	covered := int64(maxKeyFilterBytes(memoryLimit))
+// KeyFilterSizeWarnings returns a warning if there are more records than the key filter may cover.
+func KeyFilterSizeWarnings(records, memoryLimit int64) []idem.Warning {
+	covered := int64(MaxKeyFilterBytes(memoryLimit))
 	if records <= covered {
 		return nil
 	}
@@ -160,13 +160,13 @@ func (k *KeyFilter) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 
 	stop := func() bool { return ctx.Err() != nil }
 	if first {
-		defer k.Store.States.CacheTableFilters(records, k.hasMemoryForTableFilters(records))()
+		defer k.Store.States.CacheTableFilters(records, k.HasMemoryForTableFilters(records))()
 		k.firstBuild.Store(build)
 		defer k.firstBuild.Store(nil)
 		defer k.Host.SetWarnings(filterWarnings)
 		reported, throttle := began, backgroundScanThrottle{began}
 		stop = func() bool {
-			if pause := throttle.nextPause(time.Now(), k.shouldThrottleKeyFilterBuild(records)); pause > 0 {
+			if pause := throttle.nextPause(time.Now(), k.ShouldThrottle(records)); pause > 0 {
 				_ = sleep.For(ctx, pause)
 			}
 			if time.Since(reported) >= filterProgressEvery {
@@ -213,17 +213,17 @@ func (k *KeyFilter) verifyRecordsAgainstStateHash(ctx context.Context, f *fsm.Fi
 func (k *KeyFilter) reportKeyFilterProgress(f *fsm.Filling) {
 	read, records := f.Progress()
 	k.Log.Info("building the key filter", "read", read, "records", records)
-	if k.hasMemoryForTableFilters(records) {
+	if k.HasMemoryForTableFilters(records) {
 		return
 	}
 	k.Host.SetWarnings(filterWarnings, idem.Warning{
-		Kind: "filling_filter", Summary: "new keys are slow", Detail: k.describeKeyFilterProgress(records),
+		Kind: "filling_filter", Summary: "new keys are slow", Detail: k.DescribeProgress(records),
 		Remedy: "wait for it before you restart another node, or give the node more memory",
 	})
 }
 
-// describeKeyFilterProgress says how far the first build is, and why new keys are slow until its end.
-func (k *KeyFilter) describeKeyFilterProgress(records int64) string {
+// DescribeProgress says how far the first build is, and why new keys are slow until its end.
+func (k *KeyFilter) DescribeProgress(records int64) string {
 	var read int64
 	if f := k.firstBuild.Load(); f != nil {
 		read, records = f.Progress()

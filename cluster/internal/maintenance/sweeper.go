@@ -1,4 +1,4 @@
-package cluster
+package maintenance
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	sweepEvery          = 500 * time.Millisecond
+	SweepEvery          = 500 * time.Millisecond
 	stateHashCheckEvery = 10 * time.Second
 
 	sweepTargetDuration  = time.Millisecond      // target for one sweep in the state machine
@@ -96,7 +96,7 @@ func (t *sweepThrottle) nextSweepSize(writes uint64) uint32 {
 // hash, and ticks.
 func (s *Sweeper) Run(ctx context.Context) {
 	checked := time.Now()
-	for !sleep.UntilBoundary(ctx, sweepEvery) {
+	for !sleep.UntilBoundary(ctx, SweepEvery) {
 		if s.Host.CheckIsEstablishedLeader() != nil {
 			continue
 		}

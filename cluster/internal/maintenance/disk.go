@@ -1,4 +1,4 @@
-package cluster
+package maintenance
 
 import (
 	"context"
@@ -40,11 +40,11 @@ type Disk struct {
 	Log         *slog.Logger
 	MemoryLimit int64 // bytes; 0: any number
 
-	outgrowsDisk atomic.Bool // posted by watchGrowth
+	outgrowsDisk atomic.Bool // posted by WatchGrowth
 }
 
-// runLogTruncation keeps the log within its limit of bytes.
-func (d *Disk) runLogTruncation(ctx context.Context) {
+// RunLogTruncation keeps the log within its limit of bytes.
+func (d *Disk) RunLogTruncation(ctx context.Context) {
 	for !sleep.UntilBoundary(ctx, logTruncationEvery) {
 		d.Store.MeasureCompaction()
 		d.Host.RetainLog()
@@ -59,8 +59,8 @@ func (d *Disk) runLogTruncation(ctx context.Context) {
 	}
 }
 
-// runPurgeAndCompaction removes from the state's files what the state machine has deleted.
-func (d *Disk) runPurgeAndCompaction(ctx context.Context) {
+// RunPurgeAndCompaction removes from the state's files what the state machine has deleted.
+func (d *Disk) RunPurgeAndCompaction(ctx context.Context) {
 	var throttle purgeThrottle
 	states := d.Store.States
 	var peakRecords int64 // records since the last compaction

@@ -1,4 +1,4 @@
-package cluster
+package maintenance
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 // How a node warns before its state outgrows its disk, and when it has outgrown its memory.
 
 const (
-	growthCheckEvery = 10 * time.Second
+	GrowthCheckEvery = 10 * time.Second
 	// growthCheckPause is how many times as long as a check has taken the next one waits, if that is longer.
 	growthCheckPause = 200
 
@@ -25,9 +25,9 @@ const (
 	growthAllClearDays = 40
 )
 
-// watchGrowth posts the warnings about the size of the state.
-func (d *Disk) watchGrowth(ctx context.Context) {
-	for pause := growthCheckEvery; sleep.For(ctx, pause) == nil; {
+// WatchGrowth posts the warnings about the size of the state.
+func (d *Disk) WatchGrowth(ctx context.Context) {
+	for pause := GrowthCheckEvery; sleep.For(ctx, pause) == nil; {
 		began := time.Now()
 		size := d.Store.StateSize()
 		if size.Tables == 0 {
@@ -41,8 +41,8 @@ func (d *Disk) watchGrowth(ctx context.Context) {
 
 		disk := diskGrowthWarnings(d.Host.DiskSpace(), size, growth, d.outgrowsDisk.Load())
 		d.outgrowsDisk.Store(len(disk) > 0)
-		d.Host.SetWarnings("growth", append(disk, keyFilterSizeWarnings(records, d.MemoryLimit)...)...)
-		pause = max(growthCheckEvery, growthCheckPause*time.Since(began))
+		d.Host.SetWarnings("growth", append(disk, KeyFilterSizeWarnings(records, d.MemoryLimit)...)...)
+		pause = max(GrowthCheckEvery, growthCheckPause*time.Since(began))
 	}
 }
 

@@ -1,4 +1,4 @@
-package cluster
+package maintenance
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	flushReplaysEvery = time.Second
+	FlushReplaysEvery = time.Second
 	// A flush adds the replays of one in replayFlushDivisor waiting keys, but of at least
 	// minKeysPerFlush. So a busy key is added once every few seconds, with all its
 	// replays, and not each second with a few. With 10,000 such keys, that was a
@@ -25,15 +25,15 @@ const (
 	finalFlushTimeout  = 500 * time.Millisecond
 )
 
-// ReplayHost is what a replayedResponseCounter needs of its node.
+// ReplayHost is what a ReplayCounter needs of its node.
 type ReplayHost interface {
 	HasCaughtUpSinceStart() bool
 	ProposeWithRetry(context.Context, []*fsm.Command) error
 }
 
-// replayedResponseCounter counts the replays that this node has served, until they are added
+// ReplayCounter counts the replays that this node has served, until they are added
 // through the log.
-type replayedResponseCounter struct {
+type ReplayCounter struct {
 	host   ReplayHost
 	state  *apply.State
 	nodeID string
@@ -52,16 +52,16 @@ type replayedRecordID struct {
 	token          uint64
 }
 
-// newReplayedResponseCounter returns the counter of the node with this id.
-func newReplayedResponseCounter(host ReplayHost, state *apply.State, nodeID string) *replayedResponseCounter {
-	return &replayedResponseCounter{
+// NewReplayCounter returns the counter of the node with this id.
+func NewReplayCounter(host ReplayHost, state *apply.State, nodeID string) *ReplayCounter {
+	return &ReplayCounter{
 		host: host, state: state, nodeID: nodeID,
 		counts: map[replayedRecordID]*fsmpb.ReplayCount{}, adding: make(chan struct{}, 1),
 	}
 }
 
-// countReplaysIn counts the replays in a decision that this node returns to its caller.
-func (c *replayedResponseCounter) countReplaysIn(d *fsm.Decision) {
+// CountReplaysIn counts the replays in a decision that this node returns to its caller.
+func (c *ReplayCounter) CountReplaysIn(d *fsm.Decision) {
 	for i := range d.Results {
 		r := &d.Results[i]
 		if r.Outcome != fsm.OutcomeReplayed || r.Code != "" || r.Record == nil {
@@ -71,7 +71,7 @@ func (c *replayedResponseCounter) countReplaysIn(d *fsm.Decision) {
 	}
 }
 
-func (c *replayedResponseCounter) add(k replayedRecordID, count uint64, lastUs int64) {
+func (c *ReplayCounter) add(k replayedRecordID, count uint64, lastUs int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x := c.counts[k]
@@ -88,14 +88,14 @@ func (c *replayedResponseCounter) add(k replayedRecordID, count uint64, lastUs i
 }
 
 // keysPerFlush returns how many keys one flush adds.
-func (c *replayedResponseCounter) keysPerFlush() int {
+func (c *ReplayCounter) keysPerFlush() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(minKeysPerFlush, len(c.waiting)/replayFlushDivisor)
 }
 
 // takeOldest removes and returns up to limit counts, longest waiting first.
-func (c *replayedResponseCounter) takeOldest(limit int) (counts []*fsmpb.ReplayCount) {
+func (c *ReplayCounter) takeOldest(limit int) (counts []*fsmpb.ReplayCount) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limit = min(limit, len(c.waiting))
@@ -109,15 +109,15 @@ func (c *replayedResponseCounter) takeOldest(limit int) (counts []*fsmpb.ReplayC
 	return counts
 }
 
-// runReplayCountFlusher adds the counted replays through the log, about once a second.
-func (c *replayedResponseCounter) runReplayCountFlusher(ctx context.Context) {
-	for !sleep.UntilBoundary(ctx, flushReplaysEvery) {
+// Run adds the counted replays through the log, about once a second.
+func (c *ReplayCounter) Run(ctx context.Context) {
+	for !sleep.UntilBoundary(ctx, FlushReplaysEvery) {
 		c.proposeReplayCounts(ctx, c.keysPerFlush())
 	}
 }
 
-// flushReplayCountsOnClose adds all remaining counts before this node stops.
-func (c *replayedResponseCounter) flushReplayCountsOnClose(ctx context.Context) {
+// FlushOnClose adds all remaining counts before this node stops.
+func (c *ReplayCounter) FlushOnClose(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, finalFlushTimeout)
 	defer cancel()
 	c.proposeReplayCounts(ctx, maxReplayKeys)
@@ -126,7 +126,7 @@ func (c *replayedResponseCounter) flushReplayCountsOnClose(ctx context.Context) 
 // proposeReplayCounts adds the counts of up to limit keys, in batches that are numbered for
 // each node. A batch with an unknown result is sent again under the same number, so
 // that nothing counts twice.
-func (c *replayedResponseCounter) proposeReplayCounts(ctx context.Context, limit int) {
+func (c *ReplayCounter) proposeReplayCounts(ctx context.Context, limit int) {
 	select {
 	case c.adding <- struct{}{}:
 		defer func() { <-c.adding }()
@@ -160,7 +160,7 @@ func (c *replayedResponseCounter) proposeReplayCounts(ctx context.Context, limit
 
 // lastReplayCountBatchNumber returns the number of the last batch that this node's state
 // machine has applied.
-func (c *replayedResponseCounter) lastReplayCountBatchNumber() (seq uint64) {
+func (c *ReplayCounter) lastReplayCountBatchNumber() (seq uint64) {
 	c.state.Read(func(m *fsm.Machine) { seq = m.ReplaySequence(c.nodeID) })
 	return seq
 }
