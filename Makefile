@@ -19,7 +19,7 @@ STOPS ?= 10
 BENCH ?= .
 BENCHTIME ?= 0.3s
 COUNT ?= 6
-BENCHED := ./idem ./fsm ./httpapi ./cluster
+BENCHED := ./idem ./fsm ./httpapi ./cluster ./cluster/internal/proposal
 BASELINE := bin/bench-baseline.txt
 
 .PHONY: build release quick test test-packages race stress lint smoke mutants fuzz bench bench-compare bench-baseline generate reference ci

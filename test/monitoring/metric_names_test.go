@@ -186,8 +186,8 @@ var rareOutcomes = []string{
 func warningKindsInSource(t *testing.T) (kinds []string) {
 	for _, file := range []string{
 		"cluster/warnings.go",
-		"cluster/growth_warnings.go",
-		"cluster/clock_log_time_watcher.go",
+		"cluster/internal/maintenance/growth.go",
+		"cluster/internal/clock/watcher.go",
 		"internal/archive/status.go",
 		"internal/backup/schedule_warnings.go",
 		"cmd/onced/internal/server/publish_warnings.go",
