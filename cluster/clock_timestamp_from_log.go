@@ -14,7 +14,7 @@ import (
 
 // clock.Log reads no disk. Until it has an anchor, the node tells it at which time the log ends.
 
-// nextTimestamp is clock.Log.nextTimestamp for this node's log. It logs a jump of log time.
+// nextTimestamp is clock.Log.NextTimestamp for this node's log. It logs a jump of log time.
 func (n *Node) nextTimestamp() (stamp fsm.Time, at time.Time, ok bool) {
 	if anchored, _ := n.clock.IsAnchored(); anchored {
 		return n.clock.NextTimestamp(n.fsm.Moment().Time)

@@ -17,7 +17,7 @@ import (
 
 // What the port between nodes knows of this node.
 
-// handshakeHandler implements transport.Greeter with the identity and the rules of peer_handshake.go.
+// handshakeHandler implements transport.Greeter with the identity and the rules of package identity.
 type handshakeHandler struct {
 	cfg      Config
 	id       *identity.Store

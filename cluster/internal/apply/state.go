@@ -23,7 +23,7 @@ import (
 // ErrHalted is the response to every entry and snapshot once the node has halted.
 var ErrHalted = errors.New("the node has halted")
 
-// Options configures a raftFSM. Only Halt is required.
+// Options configures a State. Only Halt is required.
 type Options struct {
 	Closing    <-chan struct{} // closed when the node stops
 	KnownLevel uint32          // the highest feature level of this version; 0: fsm.Level

@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// newFSMRecordingHalts returns a raftFSM and the halts that it has reported.
+// newFSMRecordingHalts returns a State and the halts that it has reported.
 func newFSMRecordingHalts() (*State, *[]*storage.HaltError) {
 	var halts []*storage.HaltError
 	return New(Options{Halt: func(e *storage.HaltError) { halts = append(halts, e) }}), &halts

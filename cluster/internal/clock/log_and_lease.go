@@ -19,7 +19,7 @@ const (
 
 // Log estimates log time, the cluster's own clock, which decides when a ttl ends. The state machine
 // knows only the timestamp of its last entry. This clock supplies the time since then: the leader stamps
-// each entry with nextTimestamp, and all nodes use EstimateNow for replays, reads and deadlines. Leases
+// each entry with NextTimestamp, and all nodes use EstimateNow for replays, reads and deadlines. Leases
 // have a clock of their own, Lease.
 //
 // The estimate is an anchor plus the monotonic time since it was set. Three callers set the anchor:

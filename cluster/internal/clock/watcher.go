@@ -18,7 +18,7 @@ const (
 	remindOfWaitEvery    = time.Minute
 )
 
-// Host is what a logTimeWatcher needs of its node.
+// Host is what a Watcher needs of its node.
 type Host interface {
 	IsLeader() bool
 	CheckIsEstablishedLeader() error
@@ -28,7 +28,7 @@ type Host interface {
 }
 
 // Watcher tells the operator when log time waits before a jump, and when it differs from the wall
-// clocks. It changes no time: Log.nextTimestamp decides that.
+// clocks. It changes no time: Log.NextTimestamp decides that.
 type Watcher struct {
 	host  Host
 	clock *Log

@@ -26,7 +26,7 @@ func CheckDataFeatureLevel(dir, version string, known uint32) error {
 		}
 	}
 	if err != nil {
-		return nil // openIdentity says what is wrong
+		return nil // Open says what is wrong
 	}
 	if id.Level > known {
 		return storage.Refusef("the data in %s is at feature level %d, and onced %s knows only %d: start onced %s or later on it",

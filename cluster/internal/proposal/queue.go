@@ -55,7 +55,8 @@ func newFairQueue(most int) *fairQueue {
 // so that a queue is limited in bytes, too. A strong read counts as one.
 func (p *Proposal) queueWeight() int { return max(1, len(p.Commands), p.Bytes/commandBytes) }
 
-// followerGroupPrefix begins the name of a follower's group. No namespace has such a name.
+// followerGroupPrefix begins the name of a follower's group. No namespace has such a name. A follower's
+// messages mix namespaces: counted towards any one, a message would be refused with that namespace's flood.
 const followerGroupPrefix = "node/"
 
 // queueGroupName returns the name of the group that a proposal waits in. All commands of a call

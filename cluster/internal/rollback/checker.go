@@ -65,7 +65,7 @@ type Host interface {
 
 // Checker keeps a node from taking part with old data, with which keys would run twice. Data
 // is old if it ends before an entry that the node has confirmed (an old copy), or if its cluster was
-// replaced by a restored or recovered one (a successor). ROLLBACK.md lists every wait and refusal.
+// replaced by a restored or recovered one (a successor). cluster/ROLLBACK.md lists every wait and refusal.
 //
 // Old data looks valid from inside, so the evidence comes from outside: from witness files, from the
 // archive, and from the other nodes. A goroutine that has read a file or the archive posts what it found.
