@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -35,12 +37,12 @@ type handshakeOnlyNode struct {
 func newHandshakeOnlyNodes(t *testing.T, count int, initialised bool) []*handshakeOnlyNode {
 	t.Helper()
 	nodes := make([]*handshakeOnlyNode, count)
-	var members []identity.Member
+	var members []Member
 	instances := map[string]string{}
 	for i := range nodes {
 		l := listenOnReservedPort(t)
 		id := fmt.Sprintf("n%d", i+1)
-		members = append(members, identity.Member{ID: id, Address: l.Addr().String()})
+		members = append(members, Member{ID: id, Address: l.Addr().String()})
 		instances[id] = "instance-" + id
 		nodes[i] = &handshakeOnlyNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), OnHalt: func(*HaltError) {}}}
 		nodes[i].cfg.dial = dialerForListener(l)
@@ -171,7 +173,7 @@ func testRaftRefusesWipedForeignOrUninitialisedPeers(t *testing.T) {
 	change(n3, func(id *identity.Identity) { *id = good })
 	// n2's address leads to n3: an answer would count as n2's.
 	change(n1, func(id *identity.Identity) {
-		id.Members = []identity.Member{{ID: "n1", Address: n1.addr()}, {ID: "n2", Address: n3.addr()}, {ID: "n3", Address: nodes[1].addr()}}
+		id.Members = []Member{{ID: "n1", Address: n1.addr()}, {ID: "n2", Address: n3.addr()}, {ID: "n3", Address: nodes[1].addr()}}
 	})
 	if err := vote(n1, n3); err == nil {
 		t.Error("n3 has answered a vote request that was meant for n2")
@@ -224,7 +226,7 @@ func (c closeNotifyingConn) Close() error {
 func twoNodeClusterIdentity() identity.Identity {
 	return identity.Identity{
 		NodeID: "n2", Instance: "instance-n2", Initialised: true,
-		Members:   []identity.Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}},
+		Members:   []Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}},
 		Instances: map[string]string{"n1": "instance-n1", "n2": "instance-n2"},
 	}
 }
@@ -311,7 +313,8 @@ func TestANodeThatWaitsForItsWitnessAcceptsCallsButNoRaft(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		nodes := newHandshakeOnlyNodes(t, 3, true)
 		cfg, id := nodes[1].cfg, nodes[1].id
-		cfg.WitnessFile = t.TempDir() // a directory cannot be read as a file
+		cfg.WitnessFile = filepath.Join(t.TempDir(), "link")
+		failOnAnyError(t, os.Symlink("link", cfg.WitnessFile)) // to itself, so every read fails
 		checker := rollback.New(cfg.rollbackConfig(), rollbackCheckerNodeAdapter{&Node{}}, id, nil, cfg.Logger)
 		failOnAnyError(t, checker.CheckStoredEvidence(t.Context()))
 		waiter := &handshakeHandler{cfg: cfg, id: id, rollback: checker}
