@@ -121,7 +121,7 @@ type bootstrapPollResult struct {
 //
 // After its first start a node asks nobody: a quorum is enough.
 func (h *handshakeHandler) pollMembersForBootstrap(
-	ctx context.Context, network *transport.Network, members []identity.Member, mayFound bool,
+	ctx context.Context, network *transport.Network, members []Member, mayFound bool,
 ) (found bootstrapPollResult, err error) {
 	self := h.id.Get()
 	type response struct {

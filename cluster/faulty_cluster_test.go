@@ -16,7 +16,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/proposal"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -148,7 +147,7 @@ func withNearFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faul
 		}
 		for i := range size {
 			id := fmt.Sprint("n", i+1)
-			fc.members = append(fc.members, identity.Member{ID: id, Address: id + ":1"})
+			fc.members = append(fc.members, Member{ID: id, Address: id + ":1"})
 		}
 
 		disks := map[string]*inMemoryStores{}

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
-	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/replication"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -36,7 +35,7 @@ func withBlockableLogCluster(t *testing.T, f func(t *testing.T, c *blockableLogC
 			net:         lookUpSimNetOfTest(t),
 		}
 		for _, id := range []string{"n1", "n2", "n3"} {
-			c.members = append(c.members, identity.Member{ID: id, Address: id + ":1"})
+			c.members = append(c.members, Member{ID: id, Address: id + ":1"})
 		}
 		c.configure = func(cfg *Config) {
 			quickElections(cfg)

@@ -23,7 +23,7 @@ import (
 // Readdress makes the stopped node in dataDir contact the members at their addresses in list.
 // approve sees the node's standing, and the members as they would be. If it returns an error,
 // nothing changes.
-func Readdress(dataDir string, list []identity.Member, approve func(own Standing, next []identity.Member) error) error {
+func Readdress(dataDir string, list []Member, approve func(own Standing, next []Member) error) error {
 	return identity.WithDataDirLock(dataDir, "", func() error {
 		own, err := StandingOf(dataDir)
 		if err != nil {
@@ -57,9 +57,9 @@ func Readdress(dataDir string, list []identity.Member, approve func(own Standing
 }
 
 // withUpdatedAddresses returns the members with the addresses that list has for them.
-func withUpdatedAddresses(members, list []identity.Member) ([]identity.Member, error) {
+func withUpdatedAddresses(members, list []Member) ([]Member, error) {
 	for i, m := range list {
-		twice := slices.ContainsFunc(list[:i], func(other identity.Member) bool { return other.ID == m.ID || other.Address == m.Address })
+		twice := slices.ContainsFunc(list[:i], func(other Member) bool { return other.ID == m.ID || other.Address == m.Address })
 		if twice {
 			return nil, storage.Refusef("the cluster list has the id or the address of %s=%s twice", m.ID, m.Address)
 		}
@@ -75,8 +75,8 @@ func withUpdatedAddresses(members, list []identity.Member) ([]identity.Member, e
 	return next, nil
 }
 
-func findMemberAddress(list []identity.Member, id string) string {
-	i := slices.IndexFunc(list, func(m identity.Member) bool { return m.ID == id })
+func findMemberAddress(list []Member, id string) string {
+	i := slices.IndexFunc(list, func(m Member) bool { return m.ID == id })
 	if i < 0 {
 		return ""
 	}
@@ -157,7 +157,7 @@ func (n *Node) commitReaddressedMembers(ctx context.Context, servers []raft.Serv
 const seeNewAddresses = "see docs/run/nodes.md#nodes-have-new-addresses"
 
 // describeAddressMismatches names each of the other members that list has at another address, or returns "".
-func describeAddressMismatches(self string, members, list []identity.Member) string {
+func describeAddressMismatches(self string, members, list []Member) string {
 	var found []string
 	for _, m := range members {
 		listed := findMemberAddress(list, m.ID)
@@ -181,7 +181,7 @@ func (n *Node) logMemberListMismatch() {
 		n.log.Warn(why + ". If the list is only out of date, correct it")
 		return
 	}
-	unlisted := slices.ContainsFunc(members, func(m identity.Member) bool { return findMemberAddress(list, m.ID) == "" })
+	unlisted := slices.ContainsFunc(members, func(m Member) bool { return findMemberAddress(list, m.ID) == "" })
 	if len(list) > 1 && (unlisted || len(list) != len(members)) {
 		n.log.Info("the cluster list counts only at the first start: change the members with onced node add and onced node remove",
 			"list", identity.FormatMembers(list), "members", identity.FormatMembers(members))
@@ -190,7 +190,7 @@ func (n *Node) logMemberListMismatch() {
 
 // describeUnreachableAddressMismatches is describeAddressMismatches for the members that do not respond.
 func (n *Node) describeUnreachableAddressMismatches() string {
-	silent := slices.DeleteFunc(n.members(), func(m identity.Member) bool { return n.peers.isResponding(m.ID) })
+	silent := slices.DeleteFunc(n.members(), func(m Member) bool { return n.peers.isResponding(m.ID) })
 	return describeAddressMismatches(n.cfg.NodeID, silent, n.cfg.Members)
 }
 

@@ -19,12 +19,12 @@ import (
 type Standing struct {
 	NodeID    string
 	ClusterID string
-	Started   bool              // it is past its first start
-	Members   []identity.Member // as far as it knows
-	Ancestors []string          // the clusters that this one was restored or recovered from, newest first
-	Former    []identity.Member // of the newest ancestor; only the directory that was restored or recovered has them
-	Progress  uint64            // the last log entry of a node that responds; 0: it does not say
-	Refused   string            // why a node responds but reports nothing; then only NodeID is set
+	Started   bool     // it is past its first start
+	Members   []Member // as far as it knows
+	Ancestors []string // the clusters that this one was restored or recovered from, newest first
+	Former    []Member // of the newest ancestor; only the directory that was restored or recovered has them
+	Progress  uint64   // the last log entry of a node that responds; 0: it does not say
+	Refused   string   // why a node responds but reports nothing; then only NodeID is set
 }
 
 // StandingOf reads the standing of a data directory. That of an empty one is zero.
@@ -48,7 +48,7 @@ func StandingOf(dataDir string) (Standing, error) {
 //
 // Its hello names no disk and no cluster. So every version refuses it, says who it is,
 // and changes nothing.
-func Survey(ctx context.Context, asker string, certificates *pki.Source, nodes []identity.Member) []Standing {
+func Survey(ctx context.Context, asker string, certificates *pki.Source, nodes []Member) []Standing {
 	cfg := transport.Config{TLS: certificates, PlaintextToo: true, Wall: time.Now}
 	handler := &handshakeHandler{id: identity.InMemory(identity.Identity{NodeID: asker})}
 	found := make([]Standing, len(nodes))

@@ -20,7 +20,6 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -166,9 +165,9 @@ func newSimCluster(t *testing.T, seed int64) *simCluster {
 }
 
 func (s *simCluster) openNode(x *simNode) {
-	var members []identity.Member
+	var members []Member
 	for i, y := range s.nodes {
-		members = append(members, identity.Member{ID: y.id, Address: y.id + ":1", Learner: i >= s.voters})
+		members = append(members, Member{ID: y.id, Address: y.id + ":1", Learner: i >= s.voters})
 	}
 	n, err := Open(context.Background(), Config{
 		NodeID: x.id, Members: members, Listener: s.net.listen(x.id + ":1"), PeerAdvertise: x.id + ":1",
