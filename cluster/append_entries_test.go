@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/identity"
 	"github.com/onced/onced/cluster/internal/replication"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/lab/nodetest"
@@ -46,7 +47,7 @@ func testAppendEntriesWaitsUntilAnUnreachableFollowerReturns(t *testing.T) {
 		done <- leader.net.RaftTransport().AppendEntries(id, addr, args(), &raft.AppendEntriesResponse{})
 	}()
 	for range 20 { // writes continue without it
-		reserveAndCommit(t, leader, "meanwhile-"+randomHex(leader.cfg.Rand, 8))
+		reserveAndCommit(t, leader, "meanwhile-"+identity.RandomHex(leader.cfg.Rand, 8))
 	}
 
 	if err := c.startNode(down); err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/keychoice"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -116,7 +117,7 @@ func (n *Node) encryptionWarnings() (warnings []idem.Warning) {
 			Remedy: "run onced encryption activate",
 		})
 	}
-	if last := encryptionKeyToActivate(ring.InFile(), current, needed); last != 0 && n.caughtUp.Load() {
+	if last := keychoice.ToActivate(ring.InFile(), current, needed); last != 0 && n.caughtUp.Load() {
 		warnings = append(warnings, newInactiveEncryptionKeyWarning(last, current, ring.Has(current)))
 	}
 
@@ -142,20 +143,6 @@ func (n *Node) encryptionWarnings() (warnings []idem.Warning) {
 		warnings = append(warnings, missing)
 	}
 	return warnings
-}
-
-// encryptionKeyToActivate returns the last key of a file if another is current, or else 0. It also
-// returns 0 for a file that has only missed a rotation, which has a warning of its own.
-func encryptionKeyToActivate(inFile []encryption.ID, current encryption.ID, needed []fsm.EncryptionKey) encryption.ID {
-	if current == 0 || len(inFile) == 0 {
-		return 0
-	}
-	last := inFile[len(inFile)-1]
-	wasCurrent := slices.ContainsFunc(needed, func(k fsm.EncryptionKey) bool { return encryption.ID(k.ID) == last })
-	if last == current || wasCurrent && !slices.Contains(inFile, current) {
-		return 0
-	}
-	return last
 }
 
 // newInactiveEncryptionKeyWarning says that the key file ends with last. A node without the current key

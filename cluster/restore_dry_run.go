@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/identity"
+	"github.com/onced/onced/cluster/internal/keychoice"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -140,4 +141,14 @@ func explainBackupReadError(err error) error {
 		return storage.Refusef("the backup is damaged, use another: %w", err)
 	}
 	return err
+}
+
+// FirstEncryptionKey returns the key that the new cluster makes current if its node starts with these
+// keys in its file, or 0 if it keeps what its data has.
+func (o Outline) FirstEncryptionKey(inFile []encryption.ID) encryption.ID {
+	needed := make([]fsm.EncryptionKey, len(o.NeededKeys))
+	for i, id := range o.NeededKeys {
+		needed[i].ID = uint64(id)
+	}
+	return keychoice.OfNewCluster(inFile, o.EncryptionKey, needed, o.Level, !o.FromDisk)
 }

@@ -91,7 +91,7 @@ type archiveRestoreTarget struct {
 	states  *storage.States
 	fsm     *apply.State
 	machine *fsm.Machine // of fsm
-	halt    *HaltError
+	halt    *storage.HaltError
 }
 
 func (r *archiveRestoreTarget) Install(
@@ -107,7 +107,7 @@ func (r *archiveRestoreTarget) Install(
 	}
 	r.machine, r.halt = m, nil
 	r.fsm = apply.New(apply.Options{
-		Halt:       func(e *HaltError) { r.halt = e },
+		Halt:       func(e *storage.HaltError) { r.halt = e },
 		Recovering: true, // the restore itself handles a state hash that differs
 	})
 	r.fsm.Load(r.states, m)

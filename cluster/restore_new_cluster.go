@@ -79,9 +79,6 @@ type Survivor struct {
 	LastDecision uint64
 }
 
-// ClockSlack is the difference between clocks that is tolerated.
-const ClockSlack = history.ClockSlack
-
 // FromBackup makes a cluster of self. The data directory must be empty or missing, or
 // that of a node that has never started.
 func (r Reseed) FromBackup(self identity.Member, backup io.Reader) (made NewCluster, err error) {
@@ -211,8 +208,8 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 		if err != nil {
 			return err
 		}
-		var halt *HaltError
-		machine := apply.New(apply.Options{Halt: func(e *HaltError) { halt = e }, Recovering: true})
+		var halt *storage.HaltError
+		machine := apply.New(apply.Options{Halt: func(e *storage.HaltError) { halt = e }, Recovering: true})
 		machine.Load(s.States, m)
 
 		var members raft.Configuration
@@ -294,9 +291,9 @@ func (r Reseed) createClusterData(
 	draft string, o Outline, load func(*storage.Store) (*fsm.Machine, error),
 ) (made NewCluster, err error) {
 	self, began := o.Self, time.Now()
-	made = NewCluster{ID: randomHex(r.Rand, 16), NodeID: self.ID}
+	made = NewCluster{ID: identity.RandomHex(r.Rand, 16), NodeID: self.ID}
 	id := identity.Identity{
-		ClusterID: made.ID, NodeID: self.ID, Instance: randomHex(r.Rand, 16), Initialised: true, Members: []identity.Member{self},
+		ClusterID: made.ID, NodeID: self.ID, Instance: identity.RandomHex(r.Rand, 16), Initialised: true, Members: []identity.Member{self},
 	}
 	id.Instances, id.Restored = map[string]string{id.NodeID: id.Instance}, !o.FromDisk
 
@@ -366,7 +363,7 @@ func (r Reseed) checkStateCanSeedCluster(m *fsm.Machine) error {
 
 // checkClockNotBehindData returns an error if the former cluster has passed r.Now: its log time has reached at.
 func (r Reseed) checkClockNotBehindData(at time.Time) error {
-	if r.Now.Add(ClockSlack).Before(at) {
+	if r.Now.Add(history.ClockSlack).Before(at) {
 		return storage.Refusef("the clock of this machine says %s, and the data is of %s: "+
 			"set the clock first, "+
 			"or give a time with --not-before that is later than every decision of the former cluster. "+
@@ -409,3 +406,6 @@ func (r Reseed) withOfflineStore(dir string, f func(*storage.Store) error) error
 		return err
 	}
 }
+
+// ClockSlack is the difference between clocks that is tolerated.
+const ClockSlack = history.ClockSlack

@@ -347,3 +347,12 @@ type ForkPoint struct {
 	Fork history.Fork `json:"fork"`
 	Date fsm.Time     `json:"dateUs,omitzero"`
 }
+
+// RandomHex returns n bytes of r in hexadecimal, for the id of a cluster or an instance. It panics if r fails.
+func RandomHex(r io.Reader, n int) string {
+	b := make([]byte, n)
+	if _, err := io.ReadFull(r, b); err != nil {
+		panic("cluster: the random source failed: " + err.Error())
+	}
+	return hex.EncodeToString(b)
+}
