@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/timeouts"
 )
@@ -119,27 +117,6 @@ func (c *apiClient) do(
 	}
 	claims := method == http.MethodPost && (strings.HasSuffix(path, "/reserve") || strings.HasSuffix(path, "/cancel"))
 	return caller.Do(ctx, &apicall.Request{Method: method, Path: path, Body: body, Wait: wait, Match: c.ifMatch, Claims: claims})
-}
-
-// fetchRecordIfExists returns nil if the namespace does not have the key.
-func (c *apiClient) fetchRecordIfExists(ctx context.Context, a *app, namespace, storedKey string) (*idem.Record, error) {
-	caller, err := c.newCaller(a)
-	if err != nil {
-		return nil, err
-	}
-	return fetchRecordWith(ctx, caller, namespace, storedKey)
-}
-
-func fetchRecordWith(ctx context.Context, caller apicall.SinglePassCaller, namespace, storedKey string) (*idem.Record, error) {
-	r, err := caller.Do(ctx, &apicall.Request{Method: http.MethodGet, Path: namespaceAPIPath(namespace, "records", storedKey)})
-	if p, ok := errors.AsType[*apicall.Refusal](err); ok && p.Problem.Code == idem.CodeNotFound {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	record, err := unmarshalRecord(r.Body)
-	return &record, err
 }
 
 // openStream sends a GET and returns its response as a stream, which may take up to atMost.

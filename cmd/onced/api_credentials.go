@@ -2,12 +2,14 @@ package main
 
 import (
 	"cmp"
+	"encoding/hex"
 	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
@@ -123,3 +125,5 @@ func (t *tlsAndLineageFlags) loadCertificates(a *app) (*pki.Source, error) {
 	}
 	return s, nil
 }
+
+func hashSecretHex(secret string) string { return hex.EncodeToString(fsm.HashSecret(secret)) }

@@ -15,6 +15,7 @@ import (
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/errcode"
 )
 
 const noClusterHint = "check that a cluster is running at --endpoints or ONCED_ENDPOINTS; to start one locally: onced dev"
@@ -284,4 +285,22 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 		return "see: onced explain " + string(p.Problem.Code)
 	}
 	return ""
+}
+
+// hasErrorCode reports whether a node has refused a call with this code.
+func hasErrorCode(err error, code idem.Code) bool {
+	refusal, ok := errors.AsType[*apicall.Refusal](err)
+	return ok && refusal.Problem.Code == code
+}
+
+// findErrorCode finds the explanation of a code. Case does not matter, and the prefix
+// "idempotency_" may be missing.
+func findErrorCode(s string) (*errcode.Entry, bool) {
+	s = strings.ToLower(strings.ReplaceAll(strings.TrimSpace(s), "-", "_"))
+	for _, e := range errcode.All {
+		if string(e.Code) == s || strings.TrimPrefix(string(e.Code), "idempotency_") == s {
+			return e, true
+		}
+	}
+	return nil, false
 }

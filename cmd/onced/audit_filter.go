@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/onced/onced/idem"
 )
 
 // auditActions are the actions that the state machine writes into the audit trail.
@@ -64,20 +62,6 @@ func suggestAuditAction(typed string) string {
 		return ""
 	}
 	return meant[0]
-}
-
-// parsePastTime returns the time that the argument of a flag such as --since names.
-func parsePastTime(flag, text string, now time.Time) (time.Time, error) {
-	if age, err := idem.DurationOf(text); err == nil && age > 0 {
-		return now.Add(-age), nil
-	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05Z07:00", time.DateOnly} {
-		if at, err := time.Parse(layout, text); err == nil {
-			return at, nil
-		}
-	}
-	return time.Time{}, usageErrorf("%s %s: use an age such as 7d, a day in UTC such as 2026-11-30, "+
-		"or a time with its zone such as 2026-11-30T10:00:00Z", flag, quote(text))
 }
 
 // auditFilter says which entries the user wants. Its zero value wants all.

@@ -150,20 +150,6 @@ func refuseArchiveFlagsForBackup(cmd *cobra.Command, arg string, flags ...string
 	return nil
 }
 
-// progressInterval is the time between two lines of progress, and before the first.
-const progressInterval = 2 * time.Second
-
-// newThrottledProgressPrinter returns a function that writes a line to standard error, if one is due.
-func (a *app) newThrottledProgressPrinter() func(line func() string) {
-	last := time.Now()
-	return func(line func() string) {
-		if time.Since(last) >= progressInterval {
-			last = time.Now()
-			fmt.Fprintln(a.stderr, line())
-		}
-	}
-}
-
 // targetWithListingProgress shows the progress of a listing: two days of three nodes are half a million objects.
 type targetWithListingProgress struct {
 	target.Target

@@ -13,24 +13,6 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// backupWithCommittedKey has one committed key.
-func backupWithCommittedKey(t *testing.T, at time.Time) string {
-	t.Helper()
-	m := fsm.New(fsm.NewMemory())
-	results := m.Apply(1, &fsm.Entry{TimeUs: at.UnixMicro(), Commands: []*fsm.Command{
-		{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"},
-		{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: "order-0001", RequestDigest: "sha256-0", AttemptId: "attempt-000000000001"},
-	}})
-	m.Apply(2, &fsm.Entry{TimeUs: at.UnixMicro(), Commands: []*fsm.Command{
-		{Op: fsmpb.Op_OP_COMMIT, Namespace: "default", Key: "order-0001", Token: results[1].Record.Token},
-	}})
-	var b strings.Builder
-	if _, err := m.View().WriteTo(&b); err != nil {
-		t.Fatal(err)
-	}
-	return b.String()
-}
-
 func TestRestoreRefusesATimeBehindTheBackupOrFarAhead(t *testing.T) {
 	t.Parallel()
 	day := func(n int) string { return time.Now().AddDate(0, 0, n).Format(time.RFC3339) }

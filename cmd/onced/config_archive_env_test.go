@@ -6,16 +6,6 @@ import (
 	"testing"
 )
 
-func writeConfigWithArchiveEnv(t *testing.T, archiveEnv string) (configFile string) {
-	dir := t.TempDir()
-	for name, text := range map[string]string{"/onced.toml": "data-dir = 'data'\n", "/archive.env": archiveEnv} {
-		if err := os.WriteFile(dir+name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir + "/onced.toml"
-}
-
 func TestConfigReadsTheArchiveEnvBesideIt(t *testing.T) {
 	t.Parallel()
 	const file = "# payments\r\nONCED_ARCHIVE='/mnt/a'\r\nONCED_ARCHIVE_KEEP = 72h\r\n"
@@ -33,19 +23,6 @@ func TestConfigReadsTheArchiveEnvBesideIt(t *testing.T) {
 		got := runCommand(t, strings.Fields(c.variable), "", args...)
 		if want := "\narchive = \"" + c.archive + "\"\narchive-keep = \"" + c.keep + "\"\n"; !strings.Contains(got.stdout, want) {
 			t.Errorf("%s: %+v, want %q", c.name, got, want)
-		}
-	}
-}
-
-func TestCommandsRefuseAnArchiveEnvThatTheyCannotUse(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string]string{"\nexport ONCED_ARCHIVE=/hush": "line 2", "ONCED_ARCHIVE=hush": "relative directory"} {
-		config := writeConfigWithArchiveEnv(t, text)
-		for _, command := range []string{"server --http-addr=none", "recover", "backup restore - --dry-run", "config validate"} {
-			got := runCommand(t, nil, "", append(strings.Fields(command), "--config", config)...)
-			if got.code != exitRefused || !strings.Contains(got.stderr, want) || strings.Contains(got.stderr, "hush") {
-				t.Errorf("%s with %q: %+v, want a refusal with %q, and without the value", command, text, got, want)
-			}
 		}
 	}
 }

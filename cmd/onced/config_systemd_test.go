@@ -161,3 +161,16 @@ func TestReloadOfTheNodesUnitFailsOnlyForInvalidSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestCommandsRefuseAnArchiveEnvThatTheyCannotUse(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{"\nexport ONCED_ARCHIVE=/hush": "line 2", "ONCED_ARCHIVE=hush": "relative directory"} {
+		config := writeConfigWithArchiveEnv(t, text)
+		for _, command := range []string{"server --http-addr=none", "recover", "backup restore - --dry-run", "config validate"} {
+			got := runCommand(t, nil, "", append(strings.Fields(command), "--config", config)...)
+			if got.code != exitRefused || !strings.Contains(got.stderr, want) || strings.Contains(got.stderr, "hush") {
+				t.Errorf("%s with %q: %+v, want a refusal with %q, and without the value", command, text, got, want)
+			}
+		}
+	}
+}

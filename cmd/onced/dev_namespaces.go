@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -56,10 +55,4 @@ func (o *devOptions) createNamespaces(ctx context.Context, endpoints []string, s
 		}
 	}
 	return nil
-}
-
-// hasErrorCode reports whether a node has refused a call with this code.
-func hasErrorCode(err error, code idem.Code) bool {
-	refusal, ok := errors.AsType[*apicall.Refusal](err)
-	return ok && refusal.Problem.Code == code
 }

@@ -1,9 +1,17 @@
 package main
 
 import (
+	"net/http/httptest"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/internal/memnode"
 )
 
 func TestDevCreatesNamespaces(t *testing.T) {
@@ -42,6 +50,24 @@ func TestDevCreatesNamespaces(t *testing.T) {
 		got := runCommand(t, nil, "", append([]string{"dev", "-n", name}, flags...)...)
 		if got.code != exitUsage || !strings.Contains(got.stderr, "--namespace") || got.stdout != "" {
 			t.Errorf("dev -n %q: %+v, want only a usage error about --namespace", name, got)
+		}
+	}
+}
+
+func TestDevSaysThatANamespaceItCreatesForgets(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[uint32]bool{8: true, 9: false} {
+		machine := fsm.New(fsm.NewMemory())
+		node := memnode.New(new(sync.Mutex), machine, func() fsm.Moment { return memnode.At(time.Now()) },
+			func([]*fsm.Command) error { return nil })
+		node.Apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
+		server := httptest.NewServer(httpapi.New(httpapi.Options{Node: node}))
+		defer server.Close()
+
+		var said strings.Builder
+		err := (&devOptions{namespaces: []string{"shop"}}).createNamespaces(t.Context(), []string{server.URL}, &said)
+		if err != nil || strings.Contains(said.String(), "onced ns set shop --keep-forever") != want {
+			t.Errorf("at level %d: error %v, message %q; want a message: %t", level, err, &said, want)
 		}
 	}
 }

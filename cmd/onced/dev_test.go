@@ -1,81 +1,16 @@
 package main
 
 import (
-	"context"
-	"encoding/json/v2"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
-	"github.com/onced/onced/internal/lab/nodetest"
-	"github.com/onced/onced/internal/lab/testio"
-	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/netaddr"
 )
-
-// startDevCluster runs dev in this process until the test ends, and gives the
-// endpoints once it has printed them.
-func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop func() int) {
-	t.Helper()
-	var stdout, stderr testio.Buffer
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("dev wrote:\n%s", stderr.String())
-		}
-	})
-
-	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{nodetest.LongRaftTimeoutsEnv}}
-	done := make(chan int, 1)
-	go func() { done <- a.run(ctx, append([]string{"dev", "-o", "json"}, args...)...) }()
-
-	ended := false
-	stop = func() int {
-		if ended {
-			return 0
-		}
-		ended = true
-		cancel()
-		select {
-		case code := <-done:
-			waitUntilNodePortsAreFree(t, endpoints)
-			return code
-		case <-time.After(nodetest.WaitLimit):
-			t.Error("dev does not end")
-			return -1
-		}
-	}
-	t.Cleanup(func() { stop() })
-
-	var ready struct {
-		Endpoints []string `json:"endpoints"`
-	}
-	waitUntilNoError(t, "dev is ready", func() error {
-		select {
-		case code := <-done:
-			ended = true
-			t.Fatalf("dev ended with exit code %d before it was ready: %s", code, stderr.String())
-		default:
-		}
-		line, _, complete := strings.Cut(stdout.String(), "\n")
-		if !complete {
-			return fmt.Errorf("printed %q", line)
-		}
-		return json.Unmarshal([]byte(line), &ready)
-	})
-	if strings.Count(stdout.String(), "\n") != 1 {
-		t.Errorf("dev -o json printed\n%s\nwant one line", stdout.String())
-	}
-	return ready.Endpoints, stop
-}
 
 // A key's whole life through the command line, with each step on another node.
 func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
@@ -151,75 +86,6 @@ func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
 	}
 }
 
-// waitUntilNodePortsAreFree waits until the ports of nodes that ran in this process are closed. A child
-// that another test is starting has a copy of every socket until its exec.
-func waitUntilNodePortsAreFree(t testing.TB, endpoints []string) {
-	t.Helper()
-	for _, e := range endpoints {
-		port := int(netip.MustParseAddrPort(strings.TrimPrefix(e, "http://")).Port())
-		ctx, cancel := nodetest.WithElasticTimeout(context.Background(), 20*time.Second) // also after the test's end
-		for !localcluster.IsFree(port) || !localcluster.IsFree(port+1) {
-			if apicall.Pause(ctx, time.Millisecond) != nil {
-				t.Errorf("the ports of %s stay open", e)
-				break
-			}
-		}
-		cancel()
-	}
-}
-
-// What dev tells people to paste ends in a replay, however often it is pasted:
-// the command runs at the first paste alone.
-func TestDevExampleCommandsRunOnceAndThenReplay(t *testing.T) {
-	t.Parallel()
-	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(freePortBlock(t, 3)))
-	var stdout, stderr testio.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Signal(os.Interrupt)
-		if err := cmd.Wait(); err != nil {
-			t.Errorf("dev ended with %v: %s", err, &stderr)
-		}
-	})
-
-	waitUntilNoError(t, "dev is ready", func() error {
-		if !strings.Contains(stdout.String(), "Ctrl-C stops") {
-			return fmt.Errorf("printed %q, %q", stdout.String(), stderr.String())
-		}
-		return nil
-	})
-
-	_, text, found := strings.Cut(stdout.String(), "Paste these lines")
-	if !found {
-		t.Fatalf("dev printed\n%s\nwant lines to paste", stdout.String())
-	}
-	var lines []string
-	for _, line := range strings.Split(text, "\n") {
-		if command, ok := strings.CutPrefix(line, "  "); ok {
-			lines = append(lines, command)
-		}
-	}
-
-	first := ""
-	for paste := 1; paste <= 3; paste++ {
-		out, err := exec.Command("sh", "-c", strings.Join(lines, "\n")).CombinedOutput()
-		if err != nil {
-			t.Fatalf("paste %d: %v\n%s", paste, err, out)
-		}
-		if first == "" {
-			first = string(out)
-		}
-		ran := strings.SplitAfter(string(out), "\n")
-		if len(ran) != 3 || ran[0] != ran[1] || !strings.HasPrefix(ran[0], "card charged by process ") || string(out) != first {
-			t.Errorf("paste %d printed\n%swant one charge and its replay, the same as at the first paste:\n%s",
-				paste, out, first)
-		}
-	}
-}
-
 // With a data directory, what was committed is there after a new start, on the
 // same ports.
 func TestDevKeepsItsDataAcrossARestart(t *testing.T) {
@@ -283,13 +149,6 @@ func TestDevStartsTheRequestedNumberOfNodes(t *testing.T) {
 		})
 	}
 }
-
-// freePortBlock returns a base port whose block of n nodes is free just now.
-func freePortBlock(t testing.TB, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
-
-// deadEndpoint returns an endpoint that refuses connections. The port of a closed
-// httptest server would not do: the kernel may give it to the next one.
-func deadEndpoint(t testing.TB) string { return "http://" + nodetest.Address(freePortBlock(t, 1)) }
 
 func TestLoadDevPort(t *testing.T) {
 	t.Parallel()

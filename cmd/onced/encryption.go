@@ -265,13 +265,6 @@ func isLastInEncryptionKeyFiles(id string, nodes []idem.NodeStatus) bool {
 	})
 }
 
-func encryptionStatusLine(e *idem.Encryption) string {
-	if e.CurrentKey == "" {
-		return "Encryption is off: responses are stored in clear."
-	}
-	return "Encryption is on, with key " + e.CurrentKey + "."
-}
-
 // describeEncryptionKeyState says what a key is for. "not needed" is the sign to delete it, so only a key that
 // stands before the current one in every key file gets that.
 func describeEncryptionKeyState(k idem.EncryptionKey, current string, nodes []idem.NodeStatus) string {

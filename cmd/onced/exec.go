@@ -243,14 +243,6 @@ func execRequestForFingerprint(args []string) map[string]any {
 	return map[string]any{"args": words}
 }
 
-// silentExitError returns an error that ends the process with a code and without a message.
-func silentExitError(code int) error {
-	if code == 0 {
-		return nil
-	}
-	return &silentExit{code}
-}
-
 // explainExecFailure returns an error that says in one sentence why nothing ran, or that
 // nobody knows how the run ended.
 func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Child) error {

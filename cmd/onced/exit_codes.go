@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,6 +18,7 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/errcode"
 )
@@ -58,16 +60,6 @@ func usageErrorf(format string, args ...any) error {
 // startRefusedErrorf returns the error of a server or gateway that refuses to start.
 func startRefusedErrorf(format string, args ...any) error {
 	return &exitError{code: exitRefused, msg: fmt.Sprintf(format, args...)}
-}
-
-// nodeHaltExitError converts the reason why a node cannot start or continue into the error that
-// ends the process.
-func nodeHaltExitError(nodeID string, err error) error {
-	msg := nodeID + ": " + err.Error()
-	if halt, ok := errors.AsType[*cluster.HaltError](err); ok {
-		return &exitError{code: halt.ExitCode, msg: msg}
-	}
-	return &exitError{code: exitInternal, msg: msg}
 }
 
 // asExitError returns the exit code and the hint for an error of a command, or of a package
@@ -203,4 +195,31 @@ func listenExitError(e *listen.Error) *exitError {
 		fmt.Sprintf("%s %s cannot be listened on: %v", e.Flag, e.Address, rootCause(e.Err)),
 		e.Hint(),
 	}
+}
+
+// silentExitError returns an error that ends the process with a code and without a message.
+func silentExitError(code int) error {
+	if code == 0 {
+		return nil
+	}
+	return &silentExit{code}
+}
+
+// restoreOrRecoverRefusedError returns the error of a restore or a recovery that was refused or has
+// failed.
+func restoreOrRecoverRefusedError(err error) error {
+	if e, ok := errors.AsType[*server.ConfigError](err); ok {
+		return &exitError{exitRefused, e.Message, "nothing was changed; " + e.Hint}
+	}
+	if e, ok := errors.AsType[*restore.Refusal](err); ok {
+		return &exitError{exitRefused, e.Why, "nothing was changed; " + e.Hint}
+	}
+	if errors.Is(err, context.Canceled) {
+		return &exitError{exitInterrupted, "interrupted", "nothing was changed"}
+	}
+	code := exitInternal
+	if halt, ok := errors.AsType[*cluster.HaltError](err); ok {
+		code = halt.ExitCode
+	}
+	return &exitError{code, err.Error(), "nothing was changed"}
 }

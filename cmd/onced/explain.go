@@ -75,18 +75,6 @@ a retry or a new key is safe. Without CODE, list all codes. This works offline.`
 	return cmd
 }
 
-// findErrorCode finds the explanation of a code. Case does not matter, and the prefix
-// "idempotency_" may be missing.
-func findErrorCode(s string) (*errcode.Entry, bool) {
-	s = strings.ToLower(strings.ReplaceAll(strings.TrimSpace(s), "-", "_"))
-	for _, e := range errcode.All {
-		if string(e.Code) == s || strings.TrimPrefix(string(e.Code), "idempotency_") == s {
-			return e, true
-		}
-	}
-	return nil, false
-}
-
 func errorCodesWithHTTPStatus(status string) (codes []string) {
 	for _, e := range errcode.All {
 		if fmt.Sprint(e.Status()) == status {

@@ -222,5 +222,3 @@ func (a *app) renewCertificates(f clusterdir.Folder, hosts []string) error {
 `, strings.Join(renewed, ", "), end.Format("2006-01-02"))
 	return err
 }
-
-const hostUsage = "extra host names for the nodes' certificates, such as that of a load balancer"

@@ -374,11 +374,6 @@ func (l *keyLookup) printResolveCommands(record *idem.Record) error {
 	return err
 }
 
-// maxPageSize is the largest number of records or entries in one response of the API.
-const maxPageSize = 1000
-
-var recordStatuses = []string{"pending", "uncertain", "committed", "failed", "released", "cancelled", "expired"}
-
 func (a *app) keyLsCommand() *cobra.Command {
 	var (
 		client                    apiClient
@@ -595,4 +590,12 @@ log's files until newer entries replace it.`,
 	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
+}
+
+// formatKeptUntil says until when a record is kept, or returns "" for a pending one.
+func formatKeptUntil(r *idem.Record) string {
+	if r.KeptForever {
+		return "for ever"
+	}
+	return r.RetainedUntil
 }

@@ -239,17 +239,6 @@ const nodeRemovalTimeout = 30 * time.Second
 
 func nodeAPIPath(id string) string { return "/v1/cluster/nodes/" + url.PathEscape(id) }
 
-// requireOneNodeArg checks that the arguments are the id of one node.
-func requireOneNodeArg(_ *cobra.Command, args []string) error {
-	switch {
-	case len(args) > 1:
-		return usageErrorf("expected one NODE, got %d", len(args))
-	case len(args) == 0 || args[0] == "":
-		return &exitError{exitUsage, "which NODE?", "list them with: onced node ls"}
-	}
-	return nil
-}
-
 func (a *app) nodeRemoveCommand() *cobra.Command {
 	var client apiClient
 	cmd := &cobra.Command{

@@ -13,8 +13,6 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func policyKeepsKeysForever(p *idem.Policy) bool { return p.KeepForever != nil && *p.KeepForever }
-
 // formatRetention says for how long a namespace keeps a verdict after the ttl.
 func formatRetention(p *idem.Policy) string {
 	if policyKeepsKeysForever(p) {
@@ -23,45 +21,12 @@ func formatRetention(p *idem.Policy) string {
 	return stringOrDash(p.Retention)
 }
 
-// describeWhenKeysAreForgotten says when a namespace that does not keep its keys forgets one, and how to keep them.
-func describeWhenKeysAreForgotten(ns *idem.Namespace) string {
-	after := ttlPlusRetention(&ns.Policy)
-	if stringOrDash(ns.Policy.OnExpired) == "rerun" {
-		after = parsePolicyPeriod(ns.Policy.TTL)
-	}
-	return "A key is forgotten " + idem.FormatDuration(after) +
-		" after it is settled, and can then run again. To keep keys for ever: " + keepForeverCommandLine(ns)
-}
-
-// sayWhenKeysAreForgotten says so if a namespace does not keep its keys. Standard output stays JSON if it is.
-func (a *app) sayWhenKeysAreForgotten(ns *idem.Namespace, out outputFormat) {
-	switch {
-	case policyKeepsKeysForever(&ns.Policy):
-	case out.json:
-		fmt.Fprintln(a.stderr, describeWhenKeysAreForgotten(ns))
-	default:
-		fmt.Fprintf(a.stdout, "\n%s\n", describeWhenKeysAreForgotten(ns))
-	}
-}
-
 // warnThatRetentionForgetsNothing is for a change that names a retention, as one that creates a forgetting namespace does.
 func (a *app) warnThatRetentionForgetsNothing(patch *idem.Policy, ns *idem.Namespace) {
 	if patch.Retention != nil && patch.KeepForever == nil && policyKeepsKeysForever(&ns.Policy) {
 		fmt.Fprintf(a.stderr, "warning: %s keeps its keys for ever, also after this retention. "+
 			"To forget them then, so that they can run again, add --keep-forever=false\n", ns.Name)
 	}
-}
-
-// keepForeverCommandLine returns the command that turns keepForever on, and turns off what contradicts it.
-func keepForeverCommandLine(ns *idem.Namespace) string {
-	line := "onced ns set " + ns.Name + " --keep-forever"
-	if stringOrDash(ns.Policy.OnExpired) == "rerun" {
-		line += " --on-expired reject"
-	}
-	if stringOrDash(ns.Policy.OnLeaseExpiry) == "rerun" {
-		line += " --on-lease-expiry uncertain"
-	}
-	return line
 }
 
 // keepForeverPrompt asks before keepForever makes something permanent that would otherwise end.
@@ -164,27 +129,4 @@ func (p *keepForeverPrompt) getJSON(ctx context.Context, path string, into any) 
 		return p.explainCallError(err, errorHintSubject{verb: "ns set", namespace: p.ns.Name}, p.client.out)
 	}
 	return unmarshalResponse(r, into)
-}
-
-// isRecordKeptForever reports whether the record in the response to a write is kept for ever. That
-// response does not reflect the policy, so this reads the policy. The write has succeeded even if
-// the read fails.
-func (a *app) isRecordKeptForever(ctx context.Context, client *apiClient, record *idem.Record) bool {
-	if record.KeptForever || record.RetainedUntil == "" || record.Status == "released" {
-		return record.KeptForever
-	}
-	r, err := client.do(ctx, a, "GET", namespaceAPIPath(record.Namespace), nil, 0)
-	if err != nil {
-		return false
-	}
-	var ns idem.Namespace
-	return unmarshalResponse(r, &ns) == nil && policyKeepsKeysForever(&ns.Policy)
-}
-
-// formatKeptUntil says until when a record is kept, or returns "" for a pending one.
-func formatKeptUntil(r *idem.Record) string {
-	if r.KeptForever {
-		return "for ever"
-	}
-	return r.RetainedUntil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -51,13 +50,4 @@ func (a *app) mayHaveKeysWithPeriods(ctx context.Context, client *apiClient, nam
 	return slices.ContainsFunc(page.Records, func(r idem.Record) bool {
 		return r.Status != "released" && (r.Status != "expired" || !r.KeptForever)
 	})
-}
-
-func ttlPlusRetention(p *idem.Policy) time.Duration {
-	return parsePolicyPeriod(p.TTL) + parsePolicyPeriod(p.Retention)
-}
-
-func parsePolicyPeriod(period *string) time.Duration {
-	d, _ := idem.DurationOf(stringOrDash(period)) // a node has formatted it
-	return d
 }

@@ -6,16 +6,10 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/internal/apicall"
-	"github.com/onced/onced/internal/memnode"
 )
 
 // An operator who looked for keys only from the start of the hold would import none.
@@ -86,24 +80,6 @@ func TestNsSetWarnsThatALongerRetentionMissesStoredKeysOnlyBelowLevel9(t *testin
 		got := runCommand(t, nil, "", "ns", "set", "shop", "--retention", "60d", "--endpoints", node.URL)
 		if got.code != exitOK || strings.Contains(got.stderr, "onced upgrade finish") != wantWarning {
 			t.Errorf("a longer retention at level %d: %+v, want a warning: %t", level, got, wantWarning)
-		}
-	}
-}
-
-func TestDevSaysThatANamespaceItCreatesForgets(t *testing.T) {
-	t.Parallel()
-	for level, want := range map[uint32]bool{8: true, 9: false} {
-		machine := fsm.New(fsm.NewMemory())
-		node := memnode.New(new(sync.Mutex), machine, func() fsm.Moment { return memnode.At(time.Now()) },
-			func([]*fsm.Command) error { return nil })
-		node.Apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
-		server := httptest.NewServer(httpapi.New(httpapi.Options{Node: node}))
-		defer server.Close()
-
-		var said strings.Builder
-		err := (&devOptions{namespaces: []string{"shop"}}).createNamespaces(t.Context(), []string{server.URL}, &said)
-		if err != nil || strings.Contains(said.String(), "onced ns set shop --keep-forever") != want {
-			t.Errorf("at level %d: error %v, message %q; want a message: %t", level, err, &said, want)
 		}
 	}
 }

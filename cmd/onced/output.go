@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/cmdline"
 )
@@ -215,4 +216,43 @@ func pluralize(n int, one, many string) string {
 		return "1 " + one
 	}
 	return formatThousands(int64(n)) + " " + many
+}
+
+// maxSampleKeys is the largest number of keys that a dry run or a prompt lists.
+const maxSampleKeys = 10
+
+func joinUpToTenNames(names []string) string {
+	if more := len(names) - 10; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:10], ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
+
+// stringOrDash formats a member of a policy. Nodes of another version may leave it out.
+func stringOrDash(s *string) string {
+	if s == nil {
+		return "-"
+	}
+	return *s
+}
+
+func encryptionStatusLine(e *idem.Encryption) string {
+	if e.CurrentKey == "" {
+		return "Encryption is off: responses are stored in clear."
+	}
+	return "Encryption is on, with key " + e.CurrentKey + "."
+}
+
+// progressInterval is the time between two lines of progress, and before the first.
+const progressInterval = 2 * time.Second
+
+// newThrottledProgressPrinter returns a function that writes a line to standard error, if one is due.
+func (a *app) newThrottledProgressPrinter() func(line func() string) {
+	last := time.Now()
+	return func(line func() string) {
+		if time.Since(last) >= progressInterval {
+			last = time.Now()
+			fmt.Fprintln(a.stderr, line())
+		}
+	}
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // A table that is too wide for the screen loses prose, and no name that somebody copies.
@@ -48,5 +50,19 @@ func TestDurationsAndCountsAreFormattedReadably(t *testing.T) {
 		if got := formatThousands(n); got != want {
 			t.Errorf("%d is %q, want %q", n, got, want)
 		}
+	}
+}
+
+// A frame replaces the one before, and takes no more rows than the screen has.
+func TestWatchFramesFitTheScreen(t *testing.T) {
+	t.Parallel()
+	var out testio.Buffer
+	a := &app{stdout: &out}
+	if err := a.drawWatchFrame("one\n"+strings.Repeat("x", 25)+"\nthree\nfour\nfive\n", 10, 7); err != nil {
+		t.Fatal(err)
+	}
+	want := "\x1b[Hone\x1b[K\n" + strings.Repeat("x", 25) + "\x1b[K\nthree\x1b[K\n...\x1b[K\n\x1b[J"
+	if got := out.String(); got != want {
+		t.Errorf("drew %q, want %q", got, want)
 	}
 }

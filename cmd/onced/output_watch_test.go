@@ -59,17 +59,3 @@ func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 		t.Errorf("--watch after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 	}
 }
-
-// A frame replaces the one before, and takes no more rows than the screen has.
-func TestWatchFramesFitTheScreen(t *testing.T) {
-	t.Parallel()
-	var out testio.Buffer
-	a := &app{stdout: &out}
-	if err := a.drawWatchFrame("one\n"+strings.Repeat("x", 25)+"\nthree\nfour\nfive\n", 10, 7); err != nil {
-		t.Fatal(err)
-	}
-	want := "\x1b[Hone\x1b[K\n" + strings.Repeat("x", 25) + "\x1b[K\nthree\x1b[K\n...\x1b[K\n\x1b[J"
-	if got := out.String(); got != want {
-		t.Errorf("drew %q, want %q", got, want)
-	}
-}

@@ -2,9 +2,7 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -18,7 +16,6 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/clusterdir"
 	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/netaddr"
 )
@@ -209,25 +206,6 @@ func (f *restoreOrRecoverFlags) loadNodeConfig(a *app, cmd *cobra.Command) (c se
 	return c, r, nil
 }
 
-// restoreOrRecoverRefusedError returns the error of a restore or a recovery that was refused or has
-// failed.
-func restoreOrRecoverRefusedError(err error) error {
-	if e, ok := errors.AsType[*server.ConfigError](err); ok {
-		return &exitError{exitRefused, e.Message, "nothing was changed; " + e.Hint}
-	}
-	if e, ok := errors.AsType[*restore.Refusal](err); ok {
-		return &exitError{exitRefused, e.Why, "nothing was changed; " + e.Hint}
-	}
-	if errors.Is(err, context.Canceled) {
-		return &exitError{exitInterrupted, "interrupted", "nothing was changed"}
-	}
-	code := exitInternal
-	if halt, ok := errors.AsType[*cluster.HaltError](err); ok {
-		code = halt.ExitCode
-	}
-	return &exitError{code, err.Error(), "nothing was changed"}
-}
-
 // printStepsAfterRestore prints the steps from the new cluster of one node to a cluster like the
 // former one.
 func (a *app) printStepsAfterRestore(cmd *cobra.Command, flags *restoreOrRecoverFlags, made cluster.NewCluster) error {
@@ -305,30 +283,4 @@ func commandsToAddFormerMembers(o cluster.Outline, configured []cluster.Member) 
 		lines = append(lines, line)
 	}
 	return strings.Join(lines, "; ")
-}
-
-// serverCommandLine returns the command line that starts the node with the settings that
-// cmd was given.
-func serverCommandLine(cmd *cobra.Command, config string) string {
-	line := "onced server"
-	if config != "" {
-		line += " --config " + cmdline.Quote(config)
-	}
-	for _, s := range serverSettings {
-		if flag := cmd.Flags().Lookup(s.name); flag.Changed {
-			between := " "
-			if s.isBool {
-				between = "="
-			}
-			line += " --" + s.name + between + cmdline.Quote(flag.Value.String())
-		}
-	}
-	return line
-}
-
-func joinUpToTenNames(names []string) string {
-	if more := len(names) - 10; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:10], ", "), more)
-	}
-	return strings.Join(names, ", ")
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"fmt"
 	"os"
@@ -13,8 +14,6 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 )
-
-const defaultNamespace = "default"
 
 func (a *app) reserveCommand() *cobra.Command {
 	var (
@@ -351,10 +350,6 @@ settled is reported and left unchanged. The cancel is written to the audit trail
 	return cmd
 }
 
-func addNamespaceFlag(cmd *cobra.Command, namespace *string) {
-	cmd.Flags().StringVarP(namespace, "namespace", "n", defaultNamespace, "namespace of the key")
-}
-
 // requireOneKeyArg checks that the only argument is a key.
 func requireOneKeyArg(_ *cobra.Command, args []string) error {
 	switch len(args) {
@@ -478,4 +473,19 @@ func requireFencingToken(token, key string) error {
 		return usageErrorf("--token is required: use the fencing token from onced reserve %s", key)
 	}
 	return nil
+}
+
+// isRecordKeptForever reports whether the record in the response to a write is kept for ever. That
+// response does not reflect the policy, so this reads the policy. The write has succeeded even if
+// the read fails.
+func (a *app) isRecordKeptForever(ctx context.Context, client *apiClient, record *idem.Record) bool {
+	if record.KeptForever || record.RetainedUntil == "" || record.Status == "released" {
+		return record.KeptForever
+	}
+	r, err := client.do(ctx, a, "GET", namespaceAPIPath(record.Namespace), nil, 0)
+	if err != nil {
+		return false
+	}
+	var ns idem.Namespace
+	return unmarshalResponse(r, &ns) == nil && policyKeepsKeysForever(&ns.Policy)
 }

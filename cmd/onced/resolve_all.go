@@ -94,9 +94,6 @@ func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient,
 	return a.bulkResolveExitError(err, done, subject)
 }
 
-// maxSampleKeys is the largest number of keys that a dry run or a prompt lists.
-const maxSampleKeys = 10
-
 // printSelectedKeys prints how many keys the verdict is for. In a dry run it also lists them.
 func (all *resolveAllRunner) printSelectedKeys(a *app, page *uncertainPage, records []idem.Record) error {
 	n := int64(len(records))

@@ -23,18 +23,6 @@ func clusterWithUncertainKeys(t *testing.T, n int) *oncedtest.Cluster {
 	return cluster
 }
 
-func postToCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) string {
-	t.Helper()
-	r := httptest.NewRequest("POST", "/v1/namespaces/default/"+verb, strings.NewReader(body))
-	r.Header.Set("Content-Type", "application/json")
-	w := httptest.NewRecorder()
-	cluster.ServeHTTP(w, r)
-	if w.Code/100 != 2 {
-		t.Fatalf("%s %s: got %d %s, want a 2xx status", verb, body, w.Code, w.Body)
-	}
-	return w.Body.String()
-}
-
 func fetchFencingTokenOfKey(t *testing.T, cluster http.Handler, key string) string {
 	t.Helper()
 	w := httptest.NewRecorder()

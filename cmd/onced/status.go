@@ -146,50 +146,6 @@ func (a *app) printUncertainSummary(uncertain *apicall.Response) error {
 	return nil
 }
 
-// findNodeThatKnowsLeader returns the cluster's state from a node that knows a leader, and a
-// client that asks that node first. A node that is cut off reports the others as lost, and one
-// that cannot reach its leader reports that no writes are decided. So their responses count
-// only if no node knows better.
-func (a *app) findNodeThatKnowsLeader(ctx context.Context, client *apiClient) (*apiClient, *apicall.Response, error) {
-	endpoints, err := client.loadEndpointsAndToken(a)
-	if err != nil {
-		return client, nil, err
-	}
-
-	var cutOff, stalled *apicall.Response
-	var stalledAt *apiClient
-	for range endpoints {
-		nodeClient := *client
-		nodeClient.endpointList = endpoints[0]
-		r, fault := nodeClient.do(ctx, a, "GET", "/v1/cluster", nil, 0)
-		var status idem.ClusterStatus
-		if fault == nil {
-			fault = unmarshalResponse(r, &status)
-		}
-
-		nodeClient.endpointList = strings.Join(endpoints, ",")
-		switch {
-		case fault != nil:
-			err = fault
-		case canCommitWrites(&status):
-			return &nodeClient, r, nil
-		case status.Leader != nil && stalled == nil:
-			stalled, stalledAt = r, &nodeClient
-		case cutOff == nil:
-			cutOff = r
-		}
-		endpoints = append(endpoints[1:], endpoints[0])
-	}
-
-	if stalled != nil {
-		return stalledAt, stalled, nil
-	}
-	if cutOff != nil {
-		err = nil
-	}
-	return client, cutOff, err
-}
-
 // healthLineWithHeldNamespaces is clusterHealthLine with the held namespaces. They come first, unless writes have stopped.
 func healthLineWithHeldNamespaces(s *idem.ClusterStatus, held []httpapi.Hold, now time.Time) string {
 	health := clusterHealthLine(s)
@@ -212,10 +168,6 @@ func healthLineWithHeldNamespaces(s *idem.ClusterStatus, held []httpapi.Hold, no
 		return health + "\n" + text
 	}
 	return text + "\n" + strings.TrimPrefix(health, "Healthy. ")
-}
-
-func canCommitWrites(s *idem.ClusterStatus) bool {
-	return s.Leader != nil && s.WritesStalled == "" && s.Quorum.Reachable >= s.Quorum.Needed
 }
 
 // clusterHealthLine assesses the cluster's health. The label of a failing state is in capitals.

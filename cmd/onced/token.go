@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/hex"
 	"fmt"
 	"net/url"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/cmdline"
 )
 
@@ -215,21 +213,7 @@ func (a *app) tokenRmCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) fetchAPITokens(cmd *cobra.Command, client *apiClient) (*apicall.Response, []idem.Credential, error) {
-	r, err := client.do(cmd.Context(), a, "GET", "/v1/tokens", nil, 0)
-	if err != nil {
-		return nil, nil, a.explainCallError(err, errorHintSubject{verb: "token ls"}, client.out)
-	}
-	var list struct {
-		Tokens []idem.Credential `json:"tokens"`
-	}
-	err = unmarshalResponse(r, &list)
-	return r, list.Tokens, err
-}
-
 func tokenAPIPath(name string) string { return "/v1/tokens/" + url.PathEscape(name) }
-
-func hashSecretHex(secret string) string { return hex.EncodeToString(fsm.HashSecret(secret)) }
 
 // dateOfTimestamp returns the date of a time from the API.
 func dateOfTimestamp(stamp string) string { return orDash(stamp[:min(len(stamp), len("2006-01-02"))]) }

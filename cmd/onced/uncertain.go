@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -250,25 +249,6 @@ func (a *app) uncertainTableRows(records []idem.Record, page *uncertainPage) []s
 
 // escapeTabsAndNewlines keeps untrusted text from beginning a cell or a line of a table.
 var escapeTabsAndNewlines = strings.NewReplacer("\t", `\t`, "\n", `\n`, "\r", `\r`).Replace
-
-// maxNamespacesInSummary is how many namespaces uncertainSummaryLine names: those with the most keys.
-const maxNamespacesInSummary = 5
-
-// uncertainSummaryLine returns in one line how many keys wait for a person, and where.
-func uncertainSummaryLine(page *uncertainPage, now time.Time) string {
-	if page.Total == 0 {
-		return "nothing is uncertain"
-	}
-	var parts []string
-	for _, n := range page.Namespaces[:min(len(page.Namespaces), maxNamespacesInSummary)] {
-		parts = append(parts, n.Name+" "+formatThousands(n.Count))
-	}
-	if more := len(page.Namespaces) - maxNamespacesInSummary; more > 0 {
-		parts = append(parts, "and "+formatThousands(int64(more))+" more namespaces")
-	}
-	return fmt.Sprintf("%s uncertain: %s; oldest %s",
-		formatThousands(page.Total), strings.Join(parts, ", "), humanDurationSince(page.Oldest, now))
-}
 
 // maxGroupsShown is how many groups are printed, the largest first.
 const maxGroupsShown = 10

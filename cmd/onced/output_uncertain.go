@@ -1,0 +1,62 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// maxNamespacesInSummary is how many namespaces uncertainSummaryLine names: those with the most keys.
+const maxNamespacesInSummary = 5
+
+// uncertainSummaryLine returns in one line how many keys wait for a person, and where.
+func uncertainSummaryLine(page *uncertainPage, now time.Time) string {
+	if page.Total == 0 {
+		return "nothing is uncertain"
+	}
+	var parts []string
+	for _, n := range page.Namespaces[:min(len(page.Namespaces), maxNamespacesInSummary)] {
+		parts = append(parts, n.Name+" "+formatThousands(n.Count))
+	}
+	if more := len(page.Namespaces) - maxNamespacesInSummary; more > 0 {
+		parts = append(parts, "and "+formatThousands(int64(more))+" more namespaces")
+	}
+	return fmt.Sprintf("%s uncertain: %s; oldest %s",
+		formatThousands(page.Total), strings.Join(parts, ", "), humanDurationSince(page.Oldest, now))
+}
+
+// printRedrivableCount says how many of total keys a retry will settle, if there are any.
+func (a *app) printRedrivableCount(page *uncertainPage, total int64, now time.Time) {
+	if page.Redrivable == 0 {
+		return
+	}
+	retry := "a retry will settle " + formatThousands(page.Redrivable)
+	for _, raw := range page.Records {
+		if r, err := unmarshalRecord(raw); err == nil && r.Redrivable {
+			if page.Redrivable > 1 {
+				retry += ", the oldest"
+			}
+			retry += " until " + formatShortTime(r.RedriveUntil, now)
+			break
+		}
+	}
+	rest := "none needs"
+	if n := total - page.Redrivable; n == 1 {
+		rest = "1 needs"
+	} else if n > 1 {
+		rest = formatThousands(n) + " need"
+	}
+	fmt.Fprintf(a.stdout, "  %s; %s an operator\n", retry, rest)
+}
+
+// formatShortTime shortens a time of the API to its minute. It has the date unless that is today's.
+func formatShortTime(stamp string, now time.Time) string {
+	at, err := time.Parse(time.RFC3339, stamp)
+	if err != nil {
+		return stamp
+	}
+	if at = at.UTC(); at.Format(time.DateOnly) == now.UTC().Format(time.DateOnly) {
+		return at.Format("15:04 UTC")
+	}
+	return at.Format("2006-01-02 15:04 UTC")
+}
