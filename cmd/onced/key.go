@@ -77,7 +77,7 @@ own status. -o json has it as it is stored. The role read sees no response.`,
 			}
 
 			show := func(a *app) error {
-				lookup := keyLookup{app: a, client: &client, reader: reader}
+				lookup := keyLookup{keyFinder{app: a, client: &client, reader: reader}}
 				if search != "" {
 					return lookup.searchUncertainKeys(cmd.Context(), namespace, search)
 				}
@@ -189,11 +189,7 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 }
 
 // keyLookup finds the record of a key, and prints what is known about it.
-type keyLookup struct {
-	*app
-	client *apiClient
-	reader readerWithConsistencyFlag
-}
+type keyLookup struct{ keyFinder }
 
 // showKey prints the record of subject.key. If subject has no namespace, it looks in all of them.
 func (l *keyLookup) showKey(ctx context.Context, subject errorHintSubject) error {

@@ -70,7 +70,7 @@ func (a *app) wrapCommandWithSentFlag(cmd *cobra.Command, client *apiClient, nam
 		if sent.Sent == "" {
 			return run(cmd, args)
 		}
-		lookup := keyLookup{app: a, client: client, reader: readerWithConsistencyFlag{consistency: "strong"}}
+		lookup := newStrongKeyFinder(a, client)
 		key, err := lookup.storedKeyForWrite(cmd.Context(), *namespace, sent.Key, cmd.Flags().Changed("token"))
 		if err != nil {
 			return a.explainCallError(err, errorHintSubject{verb: "get --sent", namespace: *namespace}, client.out)
@@ -79,9 +79,21 @@ func (a *app) wrapCommandWithSentFlag(cmd *cobra.Command, client *apiClient, nam
 	}
 }
 
+// keyFinder finds the key under which a namespace stores a key that a client has sent.
+type keyFinder struct {
+	*app
+	client *apiClient
+	reader readerWithConsistencyFlag
+}
+
+// newStrongKeyFinder returns a keyFinder that never accepts one node's stale view.
+func newStrongKeyFinder(a *app, client *apiClient) *keyFinder {
+	return &keyFinder{app: a, client: client, reader: readerWithConsistencyFlag{consistency: "strong"}}
+}
+
 // storedKeyForWrite returns the stored key for a command that changes its record. Without --mode,
 // it accepts a record of a key-mode route only if a fencing token identifies that record.
-func (l *keyLookup) storedKeyForWrite(ctx context.Context, namespace string, k sentkey.Key, hasToken bool) (string, error) {
+func (l *keyFinder) storedKeyForWrite(ctx context.Context, namespace string, k sentkey.Key, hasToken bool) (string, error) {
 	ns, err := l.fetchNamespace(ctx, namespace)
 	if err != nil {
 		return "", err
@@ -102,7 +114,7 @@ func (l *keyLookup) storedKeyForWrite(ctx context.Context, namespace string, k s
 
 // findStoredKeyOfSent returns subject with the stored key that the record of k has, or would get. As in a
 // reserve, a released record counts only if there is no other.
-func (l *keyLookup) findStoredKeyOfSent(
+func (l *keyFinder) findStoredKeyOfSent(
 	ctx context.Context, subject errorHintSubject, k sentkey.Key,
 ) (errorHintSubject, error) {
 	own := k.NamesToSearch()
@@ -162,7 +174,7 @@ func (l *keyLookup) findStoredKeyOfSent(
 	return slices.Concat(unreleased, released, []errorHintSubject{subject})[0], nil
 }
 
-func (l *keyLookup) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
+func (l *keyFinder) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
 	r, err := l.reader.get(ctx, l.app, l.client, namespaceAPIPath(name), nil)
 	if err != nil {
 		return nil, err

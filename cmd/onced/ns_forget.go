@@ -114,7 +114,7 @@ func (f *keyForgetter) resolveSelection(cmd *cobra.Command) (err error) {
 	case given != 1:
 		return usageErrorf("give one of --before DATE, --key KEY and --sent KEY")
 	case f.sent.Sent != "":
-		lookup := keyLookup{app: f.app, client: &f.client, reader: readerWithConsistencyFlag{consistency: "strong"}}
+		lookup := newStrongKeyFinder(f.app, &f.client)
 		if f.key, err = lookup.storedKeyForWrite(cmd.Context(), f.namespace, f.sent.Key, false); err != nil {
 			return f.explain(err)
 		}

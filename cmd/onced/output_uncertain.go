@@ -1,16 +1,25 @@
 package main
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/idem"
 )
+
+// rawUncertainList is an idem.UncertainList whose records are still raw JSON.
+type rawUncertainList struct {
+	idem.UncertainList
+	Records []jsontext.Value `json:"records"`
+}
 
 // maxNamespacesInSummary is how many namespaces uncertainSummaryLine names: those with the most keys.
 const maxNamespacesInSummary = 5
 
 // uncertainSummaryLine returns in one line how many keys wait for a person, and where.
-func uncertainSummaryLine(page *uncertainPage, now time.Time) string {
+func uncertainSummaryLine(page *rawUncertainList, now time.Time) string {
 	if page.Total == 0 {
 		return "nothing is uncertain"
 	}
@@ -26,7 +35,7 @@ func uncertainSummaryLine(page *uncertainPage, now time.Time) string {
 }
 
 // printRedrivableCount says how many of total keys a retry will settle, if there are any.
-func (a *app) printRedrivableCount(page *uncertainPage, total int64, now time.Time) {
+func (a *app) printRedrivableCount(page *rawUncertainList, total int64, now time.Time) {
 	if page.Redrivable == 0 {
 		return
 	}

@@ -99,7 +99,7 @@ func (all *resolveAllRunner) printSelectedKeys(a *app, page *uncertainPage, reco
 	n := int64(len(records))
 	page.Total, page.Namespaces = n, []idem.UncertainNamespace{{Name: all.namespace, Count: n}}
 	page.Oldest = records[0].UncertainSince
-	if _, err := fmt.Fprintln(a.stdout, uncertainSummaryLine(page, page.at)); err != nil || !all.dryRun {
+	if _, err := fmt.Fprintln(a.stdout, uncertainSummaryLine(&page.rawUncertainList, page.at)); err != nil || !all.dryRun {
 		return err
 	}
 	var groups triage.Groups

@@ -222,7 +222,7 @@ var errHeldVerdict = errors.New(
 		"import the ledger and open the namespace first, then export again")
 
 func (f *verdictFileResolver) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
-	lookup := keyLookup{app: f.app, client: f.client, reader: readerWithConsistencyFlag{consistency: "strong"}}
+	lookup := newStrongKeyFinder(f.app, f.client)
 	return lookup.fetchNamespace(ctx, name)
 }
 

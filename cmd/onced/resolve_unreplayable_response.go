@@ -60,7 +60,7 @@ func (a *app) refuseUnreplayableResponse(
 	if verdict.Response == nil {
 		return nil
 	}
-	lookup := keyLookup{app: a, client: client, reader: readerWithConsistencyFlag{consistency: "strong"}}
+	lookup := newStrongKeyFinder(a, client)
 	ns, err := lookup.fetchNamespace(ctx, subject.namespace)
 	if err != nil {
 		return a.explainCallError(err, subject, client.out)

@@ -134,7 +134,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 
 // printUncertainSummary prints the summary of a page of uncertain keys.
 func (a *app) printUncertainSummary(uncertain *apicall.Response) error {
-	var page uncertainPage
+	var page rawUncertainList
 	if err := unmarshalResponse(uncertain, &page); err != nil {
 		return err
 	}

@@ -106,13 +106,13 @@ func (l *uncertainKeyLister) printList(ctx context.Context, limit int) error {
 		return nil
 	}
 
-	fmt.Fprintln(l.stdout, uncertainSummaryLine(page, page.at))
+	fmt.Fprintln(l.stdout, uncertainSummaryLine(&page.rawUncertainList, page.at))
 	counted := page.Total
 	if l.filter.isSet() {
 		fmt.Fprintln(l.stdout, formatUncertainMatchCount(page)+" of them match")
 		counted = page.Grouped
 	}
-	l.printRedrivableCount(page, counted, page.at)
+	l.printRedrivableCount(&page.rawUncertainList, counted, page.at)
 
 	if err := l.printUncertainKeys(page); err != nil {
 		return err
@@ -129,7 +129,7 @@ func (l *uncertainKeyLister) printList(ctx context.Context, limit int) error {
 // printNoMatchingKeys says that no key was selected, and how many are uncertain in all.
 func (l *uncertainKeyLister) printNoMatchingKeys(ctx context.Context, w io.Writer, page *uncertainPage) {
 	if page.Total > 0 && l.filter.isSet() {
-		fmt.Fprintln(w, uncertainSummaryLine(page, page.at))
+		fmt.Fprintln(w, uncertainSummaryLine(&page.rawUncertainList, page.at))
 		fmt.Fprintln(w, "0 of them match")
 		fmt.Fprintln(l.stderr, l.noMatchHint(page))
 		return
@@ -137,7 +137,7 @@ func (l *uncertainKeyLister) printNoMatchingKeys(ctx context.Context, w io.Write
 	if l.namespace != "" {
 		// The result for the namespace holds even if this call fails.
 		r, err := l.reader.get(ctx, l.app, l.client, "/v1/uncertain", newQuery("limit", "1"))
-		var all uncertainPage
+		var all rawUncertainList
 		if err == nil && unmarshalResponse(r, &all) == nil && all.Total > 0 {
 			fmt.Fprintf(w, "nothing is uncertain in %s\nin all namespaces, %s\n",
 				l.namespace, uncertainSummaryLine(&all, r.Time()))
