@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,16 +52,18 @@ func (a *app) run(ctx context.Context, args ...string) int {
 	root := mine.rootCommand()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
-	// Commands that run until they are stopped print only progress, and no result that
-	// could be lost.
-	if lost := out.firstWriteError(); lost != nil && (err == nil || errors.Is(err, lost)) &&
-		(cmd.GroupID != "run" || cmd.Name() == "init") {
+	if lost := out.firstWriteError(); lost != nil && (err == nil || errors.Is(err, lost)) && !printsOnlyProgress(cmd) {
 		err = outputWriteError(lost, mine.lostOutputHint)
 	}
 	if err == nil {
 		return exitOK
 	}
 	return mine.reportError(cmd, err)
+}
+
+// printsOnlyProgress reports whether cmd prints no result that could be lost.
+func printsOnlyProgress(cmd *cobra.Command) bool {
+	return slices.Contains([]string{"onced dev", "onced server", "onced gateway", "onced install"}, cmd.CommandPath())
 }
 
 // showHelpOrRejectSubcommand runs a command that does nothing but hold subcommands. Without arguments it

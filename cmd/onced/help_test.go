@@ -2,6 +2,7 @@ package main
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -83,5 +84,31 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 	walk(nil)
 	if want := 25; seen < want {
 		t.Errorf("found %d commands, want at least %d", seen, want)
+	}
+}
+
+func TestHelpListsEachCommandOnceAndTheSingleCallsLast(t *testing.T) {
+	t.Parallel()
+	help := runCommand(t, nil, "", "--help").stdout
+	if bare := runCommand(t, nil, "").stdout; bare != help {
+		t.Errorf("onced printed\n%s\nwant what onced --help prints:\n%s", bare, help)
+	}
+
+	var listed []string
+	for _, m := range regexp.MustCompile(`(?m)^  ([a-z]+) +[A-Z]`).FindAllStringSubmatch(help, -1) {
+		listed = append(listed, m[1])
+	}
+	want := []string{"completion", "help"} // cobra adds them when it runs
+	for _, cmd := range (&app{}).rootCommand().Commands() {
+		want = append(want, cmd.Name())
+	}
+	slices.Sort(want)
+	if got := slices.Sorted(slices.Values(listed)); !slices.Equal(got, want) {
+		t.Fatalf("the help lists %v, want %v: put each command into helpSections once", got, want)
+	}
+
+	if order := strings.Join(listed, " "); !strings.HasPrefix(order, "dev gateway ") ||
+		!strings.HasSuffix(order, " reserve commit fail release extend cancel doubt") {
+		t.Errorf("the help lists %s, want dev and gateway first, and reserve to doubt last", order)
 	}
 }
