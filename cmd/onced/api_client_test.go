@@ -20,7 +20,7 @@ func TestB37_FailOverKeepsTheAttemptID(t *testing.T) {
 	noLeader := newFixedResponseNode(t, 503, unavailableBody)
 	good := newFixedResponseNode(t, 201, reservedBody)
 	endpoints := strings.Join([]string{dead, breaks.URL, noLeader.URL, good.URL}, ",")
-	got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoints}, "", "reserve", "order-0001")
+	got := program.run(t, []string{"ONCED_ENDPOINTS=" + endpoints}, "", "reserve", "order-0001")
 	if got.code != exitOK {
 		t.Fatalf("reserve with three failing nodes before a good one: %+v, want exit code 0", got)
 	}
@@ -39,19 +39,19 @@ func TestB37_FailOverKeepsTheAttemptID(t *testing.T) {
 func TestReservePrintsItsAttemptIDIfClusterIsUnavailable(t *testing.T) {
 	t.Parallel()
 	noLeader := newFixedResponseNode(t, 503, unavailableBody)
-	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", noLeader.URL)
+	got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", noLeader.URL)
 	if id := noLeader.receivedAttemptIDs(t)[0]; got.code != exitUnavailable || !strings.Contains(got.stderr, "--attempt-id "+id) {
 		t.Errorf("reserve without a leader: %+v, want exit code 3 and the hint --attempt-id %s", got, id)
 	}
 	breaks := newFixedResponseNode(t, 0, "")
-	got = runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL)
+	got = program.run(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL)
 	if id := breaks.receivedAttemptIDs(t)[0]; got.code != exitUnavailable ||
 		!strings.Contains(got.stderr, "may have been applied") || !strings.Contains(got.stderr, id) {
 		t.Errorf("reserve over a cut connection: %+v, want exit code 3, \"may have been applied\" and the id %s",
 			got, id)
 	}
 	// The first node cut the connection, so the outcome stays unknown although the second applied nothing.
-	got = runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL+","+noLeader.URL)
+	got = program.run(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL+","+noLeader.URL)
 	if got.code != exitUnavailable || !strings.Contains(got.stderr, "may have been applied") {
 		t.Errorf("reserve cut off, then without a leader: %+v, want exit code 3 and \"may have been applied\"", got)
 	}
@@ -64,7 +64,7 @@ func TestAChangeWithoutADecisionSaysThatItMayStillBeApplied(t *testing.T) {
 	refuses := newFixedResponseNode(t, 503, unavailableBody)
 	for _, command := range []string{"ns rm trial", "node drain n2", "upgrade finish", "upgrade hold --reason why"} {
 		for node, want := range map[*fixedResponseNode]bool{undecided: true, refuses: false} {
-			got := runCommand(t, nil, "", append(strings.Fields(command), "--endpoints", node.URL)...)
+			got := program.run(t, nil, "", append(strings.Fields(command), "--endpoints", node.URL)...)
 			if got.code != exitUnavailable || strings.Contains(got.stderr, "may still be") != want {
 				t.Errorf("%s: %+v, want exit code 3, and that it may still be applied = %t", command, got, want)
 			}
@@ -78,7 +78,7 @@ func TestConflictIsNotRetriedAtTheNextNode(t *testing.T) {
 	conflict := newFixedResponseNode(t, 422,
 		strings.NewReplacer("503", "422", "idempotency_unavailable", "idempotency_key_conflict").Replace(unavailableBody))
 	other := newFixedResponseNode(t, 201, reservedBody)
-	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", conflict.URL+","+other.URL)
+	got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", conflict.URL+","+other.URL)
 	if got.code != exitConflict || len(other.receivedAttemptIDs(t)) != 0 {
 		t.Errorf("reserve with a conflict: %+v, and the next node got %q; want exit code 5 and no second call",
 			got, other.receivedAttemptIDs(t))
@@ -96,7 +96,7 @@ func TestInterruptedReservePrintsItsAttemptID(t *testing.T) {
 	defer node.Close()
 	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
-	code := a.run(ctx, "reserve", "order-0001", "--attempt-id", "attempt-0123456789", "--endpoints", node.URL)
+	code := a.run(ctx, program, "reserve", "order-0001", "--attempt-id", "attempt-0123456789", "--endpoints", node.URL)
 	if code != exitInterrupted || !strings.Contains(stderr.String(), "--attempt-id attempt-0123456789") {
 		t.Errorf("interrupted reserve: exit code %d with %q, want %d and the attempt id",
 			code, stderr.String(), exitInterrupted)
@@ -106,12 +106,12 @@ func TestInterruptedReservePrintsItsAttemptID(t *testing.T) {
 func TestCommandsFailOnAResponseOfANonOncedServer(t *testing.T) {
 	t.Parallel()
 	other := newFixedResponseNode(t, 404, "<html>nothing here</html>")
-	got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", other.URL)
+	got := program.run(t, nil, "", "key", "get", "order-0001", "--endpoints", other.URL)
 	if got.code != exitNotFound || !strings.Contains(got.stderr, "not from an onced node") {
 		t.Errorf("key get after a web server's 404: %+v, want exit code 4 and \"not from an onced node\"", got)
 	}
 	hello := newFixedResponseNode(t, 200, "hello")
-	if got := runCommand(t, nil, "", "node", "ls", "--endpoints", hello.URL); got.code != exitInternal {
+	if got := program.run(t, nil, "", "node", "ls", "--endpoints", hello.URL); got.code != exitInternal {
 		t.Errorf("node ls after a web server's 200: %+v, want exit code 1", got)
 	}
 }
@@ -119,7 +119,7 @@ func TestCommandsFailOnAResponseOfANonOncedServer(t *testing.T) {
 func TestAnEmptyEndpointsFlagIsRefused(t *testing.T) {
 	t.Parallel()
 	a := &app{}
-	root := a.rootCommand()
+	root := rootCommand(a)
 	for _, name := range []string{"status", "exec"} {
 		cmd, _, _ := root.Find([]string{name})
 		if err := cmd.ParseFlags([]string{"--endpoints", ""}); err != nil {

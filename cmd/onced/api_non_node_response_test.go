@@ -88,7 +88,7 @@ events`) {
 		if i := slices.Index(args, "FILE"); i >= 0 {
 			args[i] = filepath.Join(dir, "made")
 		}
-		got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoint}, "key,verdict\norder-0001,committed\n", args...)
+		got := program.run(t, []string{"ONCED_ENDPOINTS=" + endpoint}, "key,verdict\norder-0001,committed\n", args...)
 		if got.code == exitOK || got.stdout != "" && !strings.HasPrefix(got.stdout, "recorded      0\n") ||
 			!strings.Contains(got.stderr, "no node of onced answered") {
 			t.Errorf("%v after a proxy's response %v: %+v, want a failure which says that no node answered",
@@ -96,7 +96,7 @@ events`) {
 		}
 	}
 
-	if got := runCommand(t, nil, "", "check", "ready", "--endpoints", endpoint); got.code != exitUnavailable {
+	if got := program.run(t, nil, "", "check", "ready", "--endpoints", endpoint); got.code != exitUnavailable {
 		t.Errorf("check ready after a proxy's response %v: %+v, want exit code 3", mock, got)
 	}
 	if left, _ := os.ReadDir(dir); len(left) > 0 {
@@ -110,7 +110,7 @@ func TestCommandsWorkBehindAProxyThatStripsHeaders(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	endpoints, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
+	endpoints, _ := program.startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
 	node, _ := url.Parse(endpoints[0])
 	pass := httputil.NewSingleHostReverseProxy(node)
 	pass.ModifyResponse = func(r *http.Response) error { r.Header.Del("Onced-Node"); return nil }
@@ -122,7 +122,7 @@ func TestCommandsWorkBehindAProxyThatStripsHeaders(t *testing.T) {
 		"ns hold pay --reason r", "settle -n pay --from - --reason r --actor a", "ns open pay --reason r",
 		"sweep", "status", "audit", "upgrade hold", "backup save -",
 	} {
-		if got := runCommand(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "key,verdict\norder-0001,committed\n", strings.Fields(line)...); got.code != exitOK {
+		if got := program.run(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "key,verdict\norder-0001,committed\n", strings.Fields(line)...); got.code != exitOK {
 			t.Errorf("%s behind a proxy that removes Onced-Node: %+v, want exit code 0", line, got)
 		}
 	}
@@ -145,7 +145,7 @@ func TestReserveRejectsAGrantOfAnOlderGeneration(t *testing.T) {
 		fmt.Fprint(w, reservedBody)
 	}))
 	defer behind.Close()
-	if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", restored.URL+","+behind.URL); got.code != exitUnavailable {
+	if got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", restored.URL+","+behind.URL); got.code != exitUnavailable {
 		t.Fatalf("reserve granted by a node of an older generation: %+v, want exit code 3", got)
 	}
 	if got := nodetest.Receive(t, deadline); !strings.HasPrefix(got, "2020-01-01T00:") {
@@ -157,7 +157,7 @@ func TestReserveRejectsAGrantOfAnOlderGeneration(t *testing.T) {
 func TestProxyTimeoutReportsTheAttemptID(t *testing.T) {
 	t.Parallel()
 	proxy := newFixedResponseNode(t, 504, "timeout")
-	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", proxy.URL)
+	got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", proxy.URL)
 	if got.code != exitUnavailable || !strings.Contains(got.stderr, "--attempt-id "+proxy.receivedAttemptIDs(t)[0]) {
 		t.Errorf("reserve after a proxy's 504: %+v, want exit code 3 and the attempt id", got)
 	}

@@ -13,11 +13,11 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/logqueue"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/build"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // app has the input, output and environment of a command, so that tests can supply their own.
-// Each command is a method that returns a cobra.Command, and rootCommand lists them. run gives each
-// command line its own copy of app, as does each refresh of --watch. A command returns its error,
+// Each command line gets its own copy, as does each refresh of --watch. A command returns its error,
 // and reportError prints it and chooses the exit code.
 type app struct {
 	stdin   io.Reader
@@ -43,13 +43,13 @@ func (a *app) getenv(name string) string {
 	return ""
 }
 
-// run executes one command line, and returns the exit code of the process.
-func (a *app) run(ctx context.Context, args ...string) int {
+// run executes one command line in the tree that rootCommand builds, and returns the exit code of the process.
+func (a *app) run(ctx context.Context, rootCommand func(*app) *cobra.Command, args ...string) int {
 	out := &errorTrackingStdout{w: newTerminalEscapingWriter(a.stdout)}
 	mine := *a
 	mine.args = args
 	mine.stdout, mine.stderr, mine.observed = out, newTerminalEscapingWriter(a.stderr), &apicall.ObservedCluster{}
-	root := mine.rootCommand()
+	root := rootCommand(&mine)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if lost := out.firstWriteError(); lost != nil && (err == nil || errors.Is(err, lost)) && !printsOnlyProgress(cmd) {
@@ -64,6 +64,38 @@ func (a *app) run(ctx context.Context, args ...string) int {
 // printsOnlyProgress reports whether cmd prints no result that could be lost.
 func printsOnlyProgress(cmd *cobra.Command) bool {
 	return slices.Contains([]string{"onced dev", "onced server", "onced gateway", "onced install"}, cmd.CommandPath())
+}
+
+// newRoot returns the command onced with these commands below it, and with the checks that run before each of them.
+func (a *app) newRoot(commands ...*cobra.Command) *cobra.Command {
+	root := &cobra.Command{
+		Use:           "onced",
+		Version:       build.Read().String(),
+		SilenceErrors: true,
+		SilenceUsage:  true,
+		Args:          cobra.ArbitraryArgs,
+		RunE:          showHelpOrRejectSubcommand,
+
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			if err := a.warnOfOrRefuseRepeatedFlags(cmd); err != nil {
+				return err
+			}
+			if err := a.refuseIgnoredNamespaceEnv(cmd); err != nil {
+				return err
+			}
+			return a.refuseEmptyEndpoints(cmd, args)
+		},
+	}
+
+	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
+	root.SetIn(a.stdin)
+	root.SetOut(a.stdout)
+	root.SetErr(a.stderr)
+	root.SuggestionsMinimumDistance = 2
+
+	root.AddCommand(commands...)
+	cmdline.AcceptDays(root)
+	return root
 }
 
 // showHelpOrRejectSubcommand runs a command that does nothing but hold subcommands. Without arguments it

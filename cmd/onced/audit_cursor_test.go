@@ -28,7 +28,7 @@ func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 
 	for _, other := range []string{"17", "{}", string(saved[:20]), `{"sequence":2,"time":"t","action":"cancel","clusterId":"first"}`} {
 		write(other)
-		got := runCommand(t, nil, "", n.exportArgs()...)
+		got := program.run(t, nil, "", n.exportArgs()...)
 		if kept, _ := os.ReadFile(n.cursorFile); got.code != exitUsage || !strings.Contains(got.stderr, "not a cursor") || string(kept) != other {
 			t.Errorf("audit export with the cursor %s: %+v, and the file has %s; want it refused and unchanged",
 				other, got, kept)
@@ -41,7 +41,7 @@ func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 		"": "is empty",
 	} {
 		n.cursorFile = path
-		if got := runCommand(t, nil, "", n.exportArgs()...); got.code == exitOK || got.stdout != "" || !strings.Contains(got.stderr, want) {
+		if got := program.run(t, nil, "", n.exportArgs()...); got.code == exitOK || got.stdout != "" || !strings.Contains(got.stderr, want) {
 			t.Errorf("audit export with the cursor file %q: %+v, want no entries and a failure with %q",
 				path, got, want)
 		}

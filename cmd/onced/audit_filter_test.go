@@ -37,13 +37,13 @@ func TestAuditFiltersEntriesOnTheClientSide(t *testing.T) {
 		"--since 2026-11-30 --credential shop": "[order-4]",
 		"--people":                             "[order-3]",
 	} {
-		got := runCommand(t, nil, "", strings.Fields("audit --endpoints "+node.URL+" "+flags)...)
+		got := program.run(t, nil, "", strings.Fields("audit --endpoints "+node.URL+" "+flags)...)
 		if shown := fmt.Sprint(regexp.MustCompile(`order-\d`).FindAllString(got.stdout, -1)); shown != want {
 			t.Errorf("%s shows %s, want %s: %s", flags, shown, want, got.stderr)
 		}
 	}
 
-	if got := runCommand(t, nil, "", "audit", "--since", "2020-01-01", "--endpoints", node.URL); !strings.Contains(got.stderr, "keeps entries for 90 days") {
+	if got := program.run(t, nil, "", "audit", "--since", "2020-01-01", "--endpoints", node.URL); !strings.Contains(got.stderr, "keeps entries for 90 days") {
 		t.Errorf("audit --since a time before the trail: %+v, want a notice that entries are kept for 90 days", got)
 	}
 }
@@ -74,7 +74,7 @@ func TestAuditRefusesAnUnknownAction(t *testing.T) {
 		"token.revoke": "token.rm", "revoke": "token.rm", "token-create": "token.add", "node.rm": "node.remove",
 		"token.ls": "", "token.delete": "", "reserve": "", "add": "",
 	} {
-		got := runCommand(t, nil, "", "audit", "--action", action, "--endpoints", n.url)
+		got := program.run(t, nil, "", "audit", "--action", action, "--endpoints", n.url)
 		_, suggested, _ := strings.Cut(got.stderr, "did you mean: --action ")
 		if got.code != exitUsage || !strings.Contains(got.stderr, "token.rotate, token.rm") || strings.TrimSpace(suggested) != meant {
 			t.Errorf("audit --action %s: %+v, want exit code 2, the list of actions and the suggestion %q",

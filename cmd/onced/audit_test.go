@@ -33,7 +33,7 @@ func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	code := make(chan int, 1)
-	go func() { code <- a.run(ctx, "audit", "--follow", "--limit", "2", "--endpoints", node.URL) }()
+	go func() { code <- a.run(ctx, program, "audit", "--follow", "--limit", "2", "--endpoints", node.URL) }()
 	shown := func(want ...string) func() error {
 		return func() error {
 			var keys []string
@@ -68,7 +68,7 @@ func TestAuditSaysWhenMoreEntriesExistThanItsLimit(t *testing.T) {
 	n.cancelKeysToAddEntries("order", maxPageSize+1)
 	for flags, want := range map[string]int{"": 50, "--limit 1000": 1000, "--limit 1001": 1001, "--all": 1001} {
 		for _, format := range []string{"text", "json"} {
-			got := runCommand(t, nil, "", strings.Fields("audit --action cancel --endpoints "+n.url+" -o "+format+" "+flags)...)
+			got := program.run(t, nil, "", strings.Fields("audit --action cancel --endpoints "+n.url+" -o "+format+" "+flags)...)
 			more := want < 1001
 			if shown := strings.Count(got.stdout, "order-"); shown != want ||
 				!strings.Contains(got.stdout, "order-001000") || strings.Contains(got.stderr, "there are more") != more {
@@ -87,7 +87,7 @@ func TestAuditSaysThatANamespaceDoesNotExist(t *testing.T) {
 	n := newAuditTrailNode(t)
 	run := func(command string) (stdout, stderr string) {
 		t.Helper()
-		got := runCommand(t, nil, "", strings.Fields(command+" --endpoints "+n.url)...)
+		got := program.run(t, nil, "", strings.Fields(command+" --endpoints "+n.url)...)
 		if got.code != exitOK {
 			t.Fatalf("onced %s: %+v, want exit code 0", command, got)
 		}

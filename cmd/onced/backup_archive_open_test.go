@@ -30,7 +30,7 @@ func TestBackupErrorsNameAnEmptyPathOrACarriageReturn(t *testing.T) {
 		for _, command := range [][]string{
 			restore, slices.Concat(restore, []string{"--until", "7"}), {"backup", "inspect"}, {"backup", "verify"}, {"backup", "diff", saved},
 		} {
-			if got := runCommand(t, nil, "", append(slices.Clone(command), arg)...); got.code == exitOK || !strings.Contains(got.stderr, want) {
+			if got := program.run(t, nil, "", append(slices.Clone(command), arg)...); got.code == exitOK || !strings.Contains(got.stderr, want) {
 				t.Errorf("%v %q: %+v, want a failure with %q", command, arg, got, want)
 			}
 		}
@@ -66,8 +66,8 @@ func TestArchiveErrorsNameTheCauseButNoSecret(t *testing.T) {
 	} {
 		for _, got := range []commandResult{
 			mustFailToRestore(t, url),
-			runCommand(t, nil, "", "backup", "verify", url),
-			runCommand(t, nil, "", "backup", "inspect", url),
+			program.run(t, nil, "", "backup", "verify", url),
+			program.run(t, nil, "", "backup", "inspect", url),
 		} {
 			if got.code == exitOK || !strings.Contains(got.stderr, says) || strings.Contains(got.stdout+got.stderr, secret) {
 				t.Errorf("a backup command with a bad archive URL: %+v, want a failure with %q and without the secret",

@@ -43,7 +43,7 @@ func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 	startArchivingNode(t, dataDir, url).stop() // the archive now has two clusters
 
 	diff := func(args ...string) commandResult {
-		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
+		return program.run(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
 	}
 	const mails = `{"namespace":"default","key":"mail-cancelled","verdict":"failed","errorCode":"cancelled"}
 {"namespace":"default","key":"mail-failed","verdict":"failed","errorCode":"bounced"}
@@ -83,19 +83,19 @@ func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 	former.stop()
 	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 
-	preview := runCommand(t, nil, "", "recover", "--data-dir", formerDir)
+	preview := program.run(t, nil, "", "recover", "--data-dir", formerDir)
 	if got := regexp.MustCompile(`last decision has index (\d+)`).FindStringSubmatch(preview.stdout); got == nil || got[1] != fmt.Sprint(sent.Index) {
 		t.Errorf("preview of recover: %+v, want the last decision at index %d", preview, sent.Index)
 	}
 	diff := func(newer string, last uint64, args ...string) commandResult {
-		return runCommand(t, nil, "", append([]string{
+		return program.run(t, nil, "", append([]string{
 			"backup", "diff", dataDir, newer, "--for-import", "default", "--last-decision", fmt.Sprint(last),
 		}, args...)...)
 	}
 	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitOK, "to import: 1")
 	diff(url, sent.Index+1, "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitInternal,
 		"to import: 1", "warning: the archive ends before the last decision", "may lack keys that have run")
-	runCommand(t, nil, "", "backup", "diff", dataDir, url, "--for-import", "default").
+	program.run(t, nil, "", "backup", "diff", dataDir, url, "--for-import", "default").
 		assertExitAndOutput(t, exitUsage, "needs --last-decision", "onced recover", "--last-decision 0")
 	diff(formerDir, sent.Index).assertExitAndOutput(t, exitUsage, "--last-decision is for an archive")
 }
@@ -117,7 +117,7 @@ func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
 	startArchivingNode(t, dataDir, url).stop()
 
 	diff := func(args ...string) commandResult {
-		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
+		return program.run(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
 	}
 	diff(url, noLastDecision).
 		assertExitAndOutput(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
@@ -147,7 +147,7 @@ func TestDiffFailsForOldDataOfNoAncestor(t *testing.T) {
 	open, _ := mustRestoreToNewDir(t, url, "--no-hold", parent.clusterID)
 
 	diff := func(args ...string) commandResult {
-		return runCommand(t, nil, "", append([]string{"backup", "diff"}, args...)...)
+		return program.run(t, nil, "", append([]string{"backup", "diff"}, args...)...)
 	}
 	const warning = "is not of the cluster that you restored from"
 	for _, dir := range []string{firstTry, held} {
@@ -184,7 +184,7 @@ func TestDiffSuggestsTheFormerClusterIDIfNoNamespaceIsHeld(t *testing.T) {
 	n.stop()
 
 	diff := func(args ...string) commandResult {
-		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, url, noLastDecision, "--for-import", "refunds"}, args...)...)
+		return program.run(t, nil, "", append([]string{"backup", "diff", dataDir, url, noLastDecision, "--for-import", "refunds"}, args...)...)
 	}
 	diff().assertExitAndOutput(t, exitInternal, "warning: this compares with cluster "+n.clusterID,
 		"again with --cluster-id "+former.clusterID, "to import: 0", "may lack keys that have run")
@@ -213,7 +213,7 @@ func TestDiffWarnsOfKeysWhoseTTLAnImportShortens(t *testing.T) {
 	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 
 	diff := func(args ...string) commandResult {
-		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
+		return program.run(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
 	}
 	for _, newer := range [][]string{{url, noLastDecision}, {formerDir}} {
 		diff(append(newer, "--for-import", "default")...).assertExitAndOutput(t, exitInternal, "warning: keys that could run again",
@@ -249,7 +249,7 @@ func TestDiffWarnsThatSweptKeysCannotBeImported(t *testing.T) {
 
 	const warning = "warning: no import carries the horizon"
 	diff := func(args ...string) commandResult {
-		return runCommand(t, nil, "", append([]string{"backup", "diff"}, args...)...)
+		return program.run(t, nil, "", append([]string{"backup", "diff"}, args...)...)
 	}
 	for _, args := range [][]string{{early, url, noLastDecision}, {early, formerDir}} {
 		diff(append(args, "--for-import", "shop")...).

@@ -30,7 +30,7 @@ import (
 func mustRestoreToNewDir(t *testing.T, args ...string) (dataDir string, report restoreReport) {
 	t.Helper()
 	dataDir = filepath.Join(t.TempDir(), "data")
-	got := runCommand(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir, "-o", "json"}, args...)...)
+	got := program.run(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir, "-o", "json"}, args...)...)
 	if err := json.Unmarshal([]byte(got.stdout), &report); err != nil || got.code != exitOK {
 		t.Fatalf("backup restore %v: %+v (%v), want exit code 0 and a JSON report", args, got, err)
 	}
@@ -41,7 +41,7 @@ func mustRestoreToNewDir(t *testing.T, args ...string) (dataDir string, report r
 func mustFailToRestore(t *testing.T, args ...string) commandResult {
 	t.Helper()
 	dataDir := filepath.Join(t.TempDir(), "data")
-	got := runCommand(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir}, args...)...)
+	got := program.run(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir}, args...)...)
 	if _, err := os.Stat(dataDir); err == nil || got.code == exitOK {
 		t.Errorf("backup restore %v: %+v, want a failure that leaves no data directory", args, got)
 	}
@@ -104,8 +104,8 @@ func TestRestoreToAnEarlierTimeKeepsRevocationsAndRedactions(t *testing.T) {
 		t.Helper()
 		dir := filepath.Join(t.TempDir(), "data")
 		args = append([]string{"backup", "restore", "--data-dir", dir, "--ignore-running"}, args...)
-		runCommand(t, nil, backup, append(args, "--dry-run")...).assertExitAndOutput(t, exitOK, says...)
-		runCommand(t, nil, backup, args...).assertExitAndOutput(t, exitOK, says...)
+		program.run(t, nil, backup, append(args, "--dry-run")...).assertExitAndOutput(t, exitOK, says...)
+		program.run(t, nil, backup, args...).assertExitAndOutput(t, exitOK, says...)
 
 		var saved strings.Builder
 		requireNoError(t, newRestoreOrRecoverConfig(dir).Backup(&saved))
@@ -133,7 +133,7 @@ func TestRestoreToAnEarlierTimeKeepsRevocationsAndRedactions(t *testing.T) {
 		return err
 	})
 	requireNoError(t, err)
-	runCommand(t, nil, backup.String(), "backup", "restore", "-", "--archive", url, "--data-dir", t.TempDir(), "--ignore-running").
+	program.run(t, nil, backup.String(), "backup", "restore", "-", "--archive", url, "--data-dir", t.TempDir(), "--ignore-running").
 		assertExitAndOutput(t, exitRefused, "the archive is newer", "--ignore-newer-archive")
 	check(backup.String(), []string{"-", "--archive", url, "--ignore-newer-archive"}, "admin", "revoked  laptop")
 
@@ -154,11 +154,11 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 	last := former.commitKeyAndAwaitArchive("default", "order-0002")
 	former.stop()
 
-	runCommand(t, nil, "", "backup", "inspect", url).
+	program.run(t, nil, "", "backup", "inspect", url).
 		assertExitAndOutput(t, exitOK, "cluster "+former.clusterID+": a restore reaches index ", "n1 ")
-	runCommand(t, nil, "", "backup", "verify", url).assertExitAndOutput(t, exitOK, ": whole: cluster "+former.clusterID, "records: 3")
+	program.run(t, nil, "", "backup", "verify", url).assertExitAndOutput(t, exitOK, ": whole: cluster "+former.clusterID, "records: 3")
 	dry := filepath.Join(t.TempDir(), "data")
-	runCommand(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").
+	program.run(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").
 		assertExitAndOutput(t, exitOK, "records: 3", `default "order-0001"`)
 	if _, err := os.Stat(dry); err == nil {
 		t.Error("a dry run has left its directory")
@@ -168,7 +168,7 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 		t.Fatalf("restore: %+v, want cluster %s up to index %d, from 2 or more segments, unknown after its time",
 			report, former.clusterID, last.Index)
 	}
-	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).assertExitAndOutput(t, exitRefused, "is not empty")
+	program.run(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).assertExitAndOutput(t, exitRefused, "is not empty")
 
 	successor := startArchivingNode(t, dataDir, url)
 	if successor.clusterID != report.ClusterID || successor.clusterID == former.clusterID {
@@ -193,13 +193,13 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 		t.Errorf("restore of a cluster that was still held: %+v, want a later time, and unknown after %s as before",
 			again, report.Time)
 	}
-	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.clusterID).
+	program.run(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.clusterID).
 		assertExitAndOutput(t, exitOK, "warning: cluster "+successor.clusterID+" in this archive is newer")
 	mustFailToRestore(t, url).assertExitAndOutput(t, exitRefused, "made from "+former.clusterID+" at index", "it has a base")
 
 	wantInspect := func(words string, want bool) {
 		t.Helper()
-		r := runCommand(t, nil, "", "backup", "inspect", url)
+		r := program.run(t, nil, "", "backup", "inspect", url)
 		if strings.Contains(r.stdout, words) != want {
 			t.Errorf("backup inspect: want %q in the output: %t; got\n%s", words, want, r.stdout)
 		}
@@ -272,10 +272,10 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		inside := filepath.Join(whole, n.clusterID)
 		mustFailToRestore(t, inside, "--until", "7").assertExitAndOutput(t, exitUsage, "--until is for an archive")
 		mustFailToRestore(t, inside).assertExitAndOutput(t, exitRefused, "that the nodes have in --archive")
-		runCommand(t, nil, "", "backup", "verify", inside).assertExitAndOutput(t, exitInternal, "that the nodes have in --archive")
+		program.run(t, nil, "", "backup", "verify", inside).assertExitAndOutput(t, exitInternal, "that the nodes have in --archive")
 	})
 	t.Run("the checks of a backup", func(t *testing.T) {
-		runCommand(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).
+		program.run(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).
 			assertExitAndOutput(t, exitOK, "LACK the keys 0000000000c0ffee", "the node is not ready", "onced ns open default ")
 		for _, dryRun := range []string{"--dry-run=false", "--dry-run"} {
 			mustFailToRestore(t, whole, dryRun, "--no-hold", "beef").assertExitAndOutput(t, exitRefused, "of another cluster")
@@ -297,7 +297,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		before := fmt.Sprint(s.Name().First - 1)
 		mustFailToRestore(t, dir).
 			assertExitAndOutput(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
-		runCommand(t, nil, "", "backup", "verify", dir).
+		program.run(t, nil, "", "backup", "verify", dir).
 			assertExitAndOutput(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
 		mustRestoreToNewDir(t, dir, "--until", before)
 	})
@@ -333,7 +333,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		}
 		requireNoError(t, os.CopyFS(filepath.Join(dir, s.ClusterID, "0", "files"), os.DirFS(filepath.Join(own, "files"))))
 		dataDir := t.TempDir()
-		runCommand(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).
+		program.run(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).
 			assertExitAndOutput(t, exitOK, "another node's objects were used")
 		requireNoError(t, newRestoreOrRecoverConfig(dataDir).Backup(io.Discard))
 	})

@@ -31,14 +31,14 @@ func TestRestoreRefusesATimeBehindTheBackupOrFarAhead(t *testing.T) {
 	} {
 		backup, dir := backupWithCommittedKey(t, time.Now().AddDate(0, 0, c.saved)), filepath.Join(t.TempDir(), "data")
 		args := append([]string{"backup", "restore", "-", "--data-dir", dir}, c.flags...)
-		dry := runCommand(t, nil, backup, append(args, "--dry-run")...)
+		dry := program.run(t, nil, backup, append(args, "--dry-run")...)
 		dry.assertExitAndOutput(t, c.code, c.says)
 		if _, err := os.Stat(dir); err == nil {
 			t.Fatal("backup restore --dry-run has made the data directory")
 		}
 
 		began := time.Now().Unix()
-		runCommand(t, nil, backup, args...).assertExitAndOutput(t, c.code, c.says)
+		program.run(t, nil, backup, args...).assertExitAndOutput(t, c.code, c.says)
 		if _, err := os.Stat(dir); (err == nil) != (c.code == exitOK) {
 			t.Errorf("backup restore %v: stat of the data directory = %v, want it to exist only after a success",
 				c.flags, err)
@@ -48,7 +48,7 @@ func TestRestoreRefusesATimeBehindTheBackupOrFarAhead(t *testing.T) {
 		}
 
 		dry.assertExitAndOutput(t, exitOK, "records: 1", `default "order-0001"`)
-		runCommand(t, nil, backup, append(args, "--dry-run")...).assertExitAndOutput(t, exitRefused, "is not empty")
+		program.run(t, nil, backup, append(args, "--dry-run")...).assertExitAndOutput(t, exitRefused, "is not empty")
 
 		var restored bytes.Buffer
 		if err := newRestoreOrRecoverConfig(dir).Backup(&restored); err != nil {
@@ -83,9 +83,9 @@ func TestRestorePrintsNextStepsForItsNamespaces(t *testing.T) {
 		Op: fsmpb.Op_OP_RESERVE, Namespace: "payments", Key: "order-0001",
 		RequestDigest: "sha256-0", AttemptId: "attempt-000000000001",
 	})
-	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").
+	program.run(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").
 		assertExitAndOutput(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
-	runCommand(t, nil, "", "backup", "diff", file, dir).assertExitAndOutput(t, exitOK, "order-0001")
+	program.run(t, nil, "", "backup", "diff", file, dir).assertExitAndOutput(t, exitOK, "order-0001")
 }
 
 // After a jump of log time, the sweep has removed the keys that ran since the backup.
@@ -106,19 +106,19 @@ func TestDiffFailsIfTheOtherClustersLogTimeHasJumped(t *testing.T) {
 	nearly, jumped, later := savedAt(50*time.Minute), savedAt(721*time.Hour), savedAt(721*time.Hour+time.Minute)
 
 	diff := func(old, newer string) commandResult {
-		return runCommand(t, nil, "", "backup", "diff", old, newer, "--for-import", "default")
+		return program.run(t, nil, "", "backup", "diff", old, newer, "--for-import", "default")
 	}
 	diff(old, jumped).assertExitAndOutput(t, exitInternal, "30 days ahead", "--until", "may lack keys")
 	diff(old, nearly).assertExitAndOutput(t, exitOK)
 	diff(jumped, later).assertExitAndOutput(t, exitOK)
-	runCommand(t, nil, "", "backup", "diff", old, jumped).assertExitAndOutput(t, exitOK)
+	program.run(t, nil, "", "backup", "diff", old, jumped).assertExitAndOutput(t, exitOK)
 }
 
 func TestRestoreWarnsThatMembersMayHaveMoved(t *testing.T) {
 	t.Parallel()
 	restore := func(flags ...string) commandResult {
 		args := append([]string{"backup", "restore", "-", "--data-dir", t.TempDir(), "--node-id", "n1"}, flags...)
-		return runCommand(t, nil, backupWithCommittedKey(t, time.Now()), args...)
+		return program.run(t, nil, backupWithCommittedKey(t, time.Now()), args...)
 	}
 	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").
 		assertExitAndOutput(t, exitOK, "onced node add n2=", "if they have moved:")
@@ -133,7 +133,7 @@ func TestRestoreAndRecoverSayThatRedactionsAreUndone(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	for _, command := range [][]string{{"backup", "restore", "-", "--dry-run"}, {"backup", "restore", "-"}, {"recover", "--gone", "none"}} {
-		got := runCommand(t, nil, backupWithCommittedKey(t, time.Now()), append(command, "--data-dir", data)...)
+		got := program.run(t, nil, backupWithCommittedKey(t, time.Now()), append(command, "--data-dir", data)...)
 		got.assertExitAndOutput(t, exitOK, "Redactions made after the restored point are undone", "docs/security/erase.md")
 	}
 }

@@ -66,7 +66,7 @@ func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "payments.onced")
 	save := func(to string) commandResult {
-		return runCommand(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
+		return program.run(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
 	}
 	if got := save(file); got.code != exitOK || !strings.Contains(got.stdout, "saved: index 4, log time 2026-12-04T00:00:00.000Z, 4 records") {
 		t.Fatalf("backup save: %+v, want exit code 0, and index 4 with 4 records", got)
@@ -102,7 +102,7 @@ func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 		if err := os.WriteFile(bad, half, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := runCommand(t, nil, "", "backup", "verify", bad, file); got.code != exitInternal || !strings.Contains(got.stdout, file+": whole: index 4") ||
+		if got := program.run(t, nil, "", "backup", "verify", bad, file); got.code != exitInternal || !strings.Contains(got.stdout, file+": whole: index 4") ||
 			!strings.Contains(got.stderr, bad+" is not a backup, or it is damaged") {
 			t.Errorf("verify of a damaged backup (%s) and a whole one: %+v, want exit code 1 and a result for each",
 				what, got)
@@ -136,7 +136,7 @@ func TestTruncatedBackupErrorPointsToTheNodesLogs(t *testing.T) {
 		}))
 		t.Cleanup(node.Close)
 		for _, to := range []string{"-", filepath.Join(t.TempDir(), "cut.onced")} {
-			got := runCommand(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
+			got := program.run(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
 			if got.code != exitInternal || !strings.Contains(got.stderr, "search the nodes' logs") {
 				t.Errorf("backup save cut after %d bytes to %s: exit code %d, %q; want 1 and a hint at the nodes' logs",
 					sent, to, got.code, got.stderr)
@@ -177,7 +177,7 @@ func TestBackupInspectAndDiffShowTheContents(t *testing.T) {
 		{[]string{"diff", old, filepath.Join(dir, "none")}, exitNotFound, []string{"no such file"}},
 		{[]string{"inspect", filepath.Join(dir, "none")}, exitNotFound, []string{"no such file"}},
 	} {
-		got := runCommand(t, nil, "", append([]string{"backup"}, c.args...)...)
+		got := program.run(t, nil, "", append([]string{"backup"}, c.args...)...)
 		for _, s := range c.says {
 			if got.code != c.code || !strings.Contains(got.stdout+got.stderr, s) {
 				t.Errorf("backup %v: %+v, want exit code %d and %q", c.args, got, c.code, s)
@@ -188,7 +188,7 @@ func TestBackupInspectAndDiffShowTheContents(t *testing.T) {
 		}
 	}
 
-	if got := runCommand(t, nil, string(backupBytesWithOneKeyPerDay(t, 1)), "backup", "verify", "-"); got.code != exitOK {
+	if got := program.run(t, nil, string(backupBytesWithOneKeyPerDay(t, 1)), "backup", "verify", "-"); got.code != exitOK {
 		t.Errorf("backup verify from stdin: %+v, want exit code 0", got)
 	}
 }
@@ -222,7 +222,7 @@ func TestBackupSaveWritesThroughPipesAndSymlinks(t *testing.T) {
 
 	dir := t.TempDir() + "/"
 	save := func(name string) commandResult {
-		return runCommand(t, nil, "", "backup", "save", dir+name, "--endpoints", node.URL)
+		return program.run(t, nil, "", "backup", "save", dir+name, "--endpoints", node.URL)
 	}
 	read := func(name string) string { b, _ := os.ReadFile(dir + name); return string(b) }
 	if err := syscall.Mkfifo(dir+"pipe", 0o600); err != nil {
@@ -274,13 +274,13 @@ func TestCompressedBackupsAreRead(t *testing.T) {
 		if err := os.WriteFile(file, b.Bytes(), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		runCommand(t, nil, "", "backup", "verify", file).assertExitAndOutput(t, exitOK, "1 record")
-		runCommand(t, nil, b.String(), "backup", "diff", "-", file).assertExitAndOutput(t, exitOK, "NAMESPACE")
-		runCommand(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").
+		program.run(t, nil, "", "backup", "verify", file).assertExitAndOutput(t, exitOK, "1 record")
+		program.run(t, nil, b.String(), "backup", "diff", "-", file).assertExitAndOutput(t, exitOK, "NAMESPACE")
+		program.run(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").
 			assertExitAndOutput(t, exitRefused, "damaged")
-		runCommand(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").assertExitAndOutput(t, exitOK, "restored")
+		program.run(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").assertExitAndOutput(t, exitOK, "restored")
 	}
-	got := runCommand(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")
+	got := program.run(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")
 	got.assertExitAndOutput(t, exitInternal, "age --decrypt")
 	if strings.Contains(got.stderr, "older") {
 		t.Errorf("backup verify of an encrypted file: %q, want no advice to use an older backup", got.stderr)

@@ -63,7 +63,7 @@ func (n *fakeBenchNode) receivedAnyCall() bool { return n.calls.Load() > 0 }
 func (n *fakeBenchNode) rerunBenchLongerUntil(t *testing.T, enough func() bool, args ...string) (got commandResult) {
 	t.Helper()
 	for length := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
-		got = runCommand(t, nil, "", slices.Concat([]string{"bench"}, args, []string{
+		got = program.run(t, nil, "", slices.Concat([]string{"bench"}, args, []string{
 			"--endpoints", n.url, "--clients", "4", "--for", length.String(), "--warmup", "0s",
 		})...)
 		if enough() {
@@ -123,7 +123,7 @@ func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	done := make(chan int, 1)
 	go func() {
-		done <- a.run(ctx, "bench", "reserve", "--endpoints", node.url, "--for", "1h", "--warmup", "0s", "-o", "json", "--clients", "2")
+		done <- a.run(ctx, program, "bench", "reserve", "--endpoints", node.url, "--for", "1h", "--warmup", "0s", "-o", "json", "--clients", "2")
 	}()
 	waitUntilNoError(t, "bench has made 10 calls", func() error {
 		if n := node.calls.Load(); n < 10 {

@@ -6,9 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/lab/testio"
 )
+
+// testProgram builds the tree of commands that a test runs.
+type testProgram func(*app) *cobra.Command
 
 // commandResult is one command line with its exit code and output.
 type commandResult struct {
@@ -17,16 +22,16 @@ type commandResult struct {
 	stdout, stderr string
 }
 
-// runCommand runs one command line in this process.
-func runCommand(t *testing.T, environ []string, stdin string, args ...string) commandResult {
+// run runs one command line in this process.
+func (program testProgram) run(t *testing.T, environ []string, stdin string, args ...string) commandResult {
 	t.Helper()
 	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(stdin), stdout: &stdout, stderr: &stderr, environ: environ}
-	code := a.run(context.WithoutCancel(t.Context()), args...)
+	code := a.run(context.WithoutCancel(t.Context()), program, args...)
 	return commandResult{"onced " + strings.Join(args, " "), code, stdout.String(), stderr.String()}
 }
 
-// awaitProcessResult is runCommand for a command in a process of its own, which has started already.
+// awaitProcessResult is run for a command in a process of its own, which has started already.
 func awaitProcessResult(p *nodetest.Process) commandResult {
 	code := p.WaitForExit()
 	return commandResult{strings.Join(p.Cmd.Args, " "), code, p.Stdout.String(), p.Stderr.String()}

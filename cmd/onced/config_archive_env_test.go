@@ -20,7 +20,7 @@ func TestConfigReadsTheArchiveEnvBesideIt(t *testing.T) {
 		{"a file that a shell has read", "export ONCED_ARCHIVE=/mnt/a", "ONCED_ARCHIVE=/mnt/a", "", "/mnt/a", "48h"},
 	} {
 		args := append([]string{"config", "show", "--config", writeConfigWithArchiveEnv(t, c.file)}, strings.Fields(c.flag)...)
-		got := runCommand(t, strings.Fields(c.variable), "", args...)
+		got := program.run(t, strings.Fields(c.variable), "", args...)
 		if want := "\narchive = \"" + c.archive + "\"\narchive-keep = \"" + c.keep + "\"\n"; !strings.Contains(got.stdout, want) {
 			t.Errorf("%s: %+v, want %q", c.name, got, want)
 		}
@@ -32,11 +32,11 @@ func TestArchiveEnvReplacesTheShellsCredentials(t *testing.T) {
 	t.Setenv("AWS_SESSION_TOKEN", "mine")
 	config := writeConfigWithArchiveEnv(t, "ONCED_ARCHIVE=/mnt/a\nAWS_ACCESS_KEY_ID=archive")
 
-	runCommand(t, []string{"ONCED_ARCHIVE=/mnt/a"}, "", "config", "show", "--config", config)
+	program.run(t, []string{"ONCED_ARCHIVE=/mnt/a"}, "", "config", "show", "--config", config)
 	if got := os.Getenv("AWS_ACCESS_KEY_ID"); got != "mine" {
 		t.Errorf("in a shell that names the archive: key id = %q, want mine", got)
 	}
-	runCommand(t, nil, "", "config", "show", "--config", config)
+	program.run(t, nil, "", "config", "show", "--config", config)
 	if id, session := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SESSION_TOKEN"); id != "archive" || session != "" {
 		t.Errorf("key id = %q, session token = %q; want archive, and none", id, session)
 	}

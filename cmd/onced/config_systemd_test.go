@@ -21,12 +21,12 @@ func TestCommandsUseTheDirectoriesOfTheSystemdUnit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := runCommand(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1"); got.code != exitOK {
+	if got := program.run(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1"); got.code != exitOK {
 		t.Fatalf("init: %+v, want exit code 0", got)
 	}
 	assertDirs := func(environ []string, data, backups string, flags ...string) {
 		t.Helper()
-		got := runCommand(t, environ, "", append([]string{"config", "show", "--config", root + "/etc/onced/onced.toml"}, flags...)...)
+		got := program.run(t, environ, "", append([]string{"config", "show", "--config", root + "/etc/onced/onced.toml"}, flags...)...)
 		for _, want := range []string{"\ndata-dir = " + quote(root+data), "\nbackup-dir = " + quote(root+backups)} {
 			if !strings.Contains(got.stdout, want) {
 				t.Errorf("config show: %+v, want %q in it", got, want)
@@ -49,7 +49,7 @@ func TestCommandsUseTheDirectoriesOfTheSystemdUnit(t *testing.T) {
 	assertDirs(nil, "/etc/onced/data", "/etc/onced/backups")
 
 	must(os.WriteFile(root+"/etc/onced/onced.toml", []byte("upstream = 'http://127.0.0.1:1'"), 0o600))
-	if got := runCommand(t, nil, "", "config", "validate", "--config", root+"/etc/onced/onced.toml"); got.code != exitRefused {
+	if got := program.run(t, nil, "", "config", "validate", "--config", root+"/etc/onced/onced.toml"); got.code != exitRefused {
 		t.Errorf("validate with a gateway's settings in the file of the node's unit: %+v, want exit code 78", got)
 	}
 }
@@ -58,7 +58,7 @@ func TestCommandsWarnIfTheUnitSetsADirectoryInAnotherWay(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	config, dropIns := root+"/etc/onced/onced.toml", root+"/etc/systemd/system/onced.service.d"
-	runCommand(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1").assertExitAndOutput(t, exitOK)
+	program.run(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1").assertExitAndOutput(t, exitOK)
 	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	moved := strings.NewReplacer("/etc/", root+"/etc/", "%S", root+"/lib").Replace(string(unit))
 	if err := errors.Join(err, os.MkdirAll(dropIns, 0o700),
@@ -83,14 +83,14 @@ func TestCommandsWarnIfTheUnitSetsADirectoryInAnotherWay(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, command := range []string{"validate", "show"} {
-			got := runCommand(t, nil, "", "config", command, "--config", config)
+			got := program.run(t, nil, "", "config", command, "--config", config)
 			if warned := strings.Contains(got.stderr, "onced.service"); warned != (want != "") ||
 				!strings.Contains(got.stderr, want) || !strings.Contains(got.stdout, root+"/lib/onced") {
 				t.Errorf("config %s with the drop-in %q: %+v, want the unit's Environment=, and the warning %q", command, dropIn, got, want)
 			}
 		}
-		inService := runCommand(t, []string{"ONCED_DATA_DIR=/mnt/a"}, "", "config", "validate", "--config", config)
-		withFlags := runCommand(t, nil, "", "config", "validate", "--config", config, "--data-dir", "/mnt/c", "--backup-dir", "/mnt/d")
+		inService := program.run(t, []string{"ONCED_DATA_DIR=/mnt/a"}, "", "config", "validate", "--config", config)
+		withFlags := program.run(t, nil, "", "config", "validate", "--config", config, "--data-dir", "/mnt/c", "--backup-dir", "/mnt/d")
 		if said := inService.stderr + withFlags.stderr; strings.Contains(said, "onced.service") {
 			t.Errorf("with the drop-in %q and directories that are given: %q, want no warning of the unit", dropIn, said)
 		}
@@ -101,10 +101,10 @@ func TestCommandsWarnIfTheUnitSetsADirectoryInAnotherWay(t *testing.T) {
 func TestSystemdUnitFitsTheConfigThatInitWrites(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir() + "/made"
-	if got := runCommand(t, nil, "", "init", "--dir", dir, "n1=10.0.0.1"); got.code != exitOK {
+	if got := program.run(t, nil, "", "init", "--dir", dir, "n1=10.0.0.1"); got.code != exitOK {
 		t.Fatalf("init: %+v, want exit code 0", got)
 	}
-	got := runCommand(t, []string{"ONCED_DATA_DIR=/var/lib/onced"}, "", "config", "validate", "--config", dir+"/n1/onced.toml")
+	got := program.run(t, []string{"ONCED_DATA_DIR=/var/lib/onced"}, "", "config", "validate", "--config", dir+"/n1/onced.toml")
 	if got.code != exitOK || !strings.Contains(got.stdout, "API https://10.0.0.1:4747") || !strings.Contains(got.stdout, "data in /var/lib/onced\n") {
 		t.Errorf("config validate: %+v, want exit code 0, the node's API address and data in /var/lib/onced", got)
 	}
@@ -167,7 +167,7 @@ func TestCommandsRefuseAnArchiveEnvThatTheyCannotUse(t *testing.T) {
 	for text, want := range map[string]string{"\nexport ONCED_ARCHIVE=/hush": "line 2", "ONCED_ARCHIVE=hush": "relative directory"} {
 		config := writeConfigWithArchiveEnv(t, text)
 		for _, command := range []string{"server --http-addr=none", "recover", "backup restore - --dry-run", "config validate"} {
-			got := runCommand(t, nil, "", append(strings.Fields(command), "--config", config)...)
+			got := program.run(t, nil, "", append(strings.Fields(command), "--config", config)...)
 			if got.code != exitRefused || !strings.Contains(got.stderr, want) || strings.Contains(got.stderr, "hush") {
 				t.Errorf("%s with %q: %+v, want a refusal with %q, and without the value", command, text, got, want)
 			}

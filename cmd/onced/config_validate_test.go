@@ -48,7 +48,7 @@ func TestConfigValidateTakesTheFileOfANodeOrAGateway(t *testing.T) {
 		}
 		flags := strings.Fields(strings.ReplaceAll(c.flags, "URL", unused.URL))
 
-		got := runCommand(t, nil, "", append([]string{"config", "validate", "--config", file}, flags...)...)
+		got := program.run(t, nil, "", append([]string{"config", "validate", "--config", file}, flags...)...)
 		if got.code != c.code || !strings.Contains(got.stdout+got.stderr, c.says) {
 			t.Errorf("validate %q %s: %+v, want exit code %d and %q", c.text, c.flags, got, c.code, c.says)
 		}

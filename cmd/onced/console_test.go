@@ -53,7 +53,7 @@ func startConsole(t *testing.T, endpoints string) string {
 	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{"ONCED_TOKEN=secret-of-ops"}}
 	code := make(chan int, 1)
-	go func() { code <- a.run(ctx, "console", "-o", "json", "--endpoints", endpoints) }()
+	go func() { code <- a.run(ctx, program, "console", "-o", "json", "--endpoints", endpoints) }()
 	t.Cleanup(func() {
 		interrupt()
 		if got := nodetest.Receive(t, code); got != exitOK {

@@ -18,7 +18,7 @@ import (
 
 // startDevCluster runs dev in this process until the test ends, and gives the
 // endpoints once it has printed them.
-func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop func() int) {
+func (program testProgram) startDevCluster(t testing.TB, args ...string) (endpoints []string, stop func() int) {
 	t.Helper()
 	var stdout, stderr testio.Buffer
 	t.Cleanup(func() {
@@ -30,7 +30,7 @@ func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop fun
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{nodetest.LongRaftTimeoutsEnv}}
 	done := make(chan int, 1)
-	go func() { done <- a.run(ctx, append([]string{"dev", "-o", "json"}, args...)...) }()
+	go func() { done <- a.run(ctx, program, append([]string{"dev", "-o", "json"}, args...)...) }()
 
 	ended := false
 	stop = func() int {

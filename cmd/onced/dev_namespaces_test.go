@@ -20,10 +20,10 @@ func TestDevCreatesNamespaces(t *testing.T) {
 	}
 	t.Parallel()
 	flags := []string{"--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)), "--data-dir", t.TempDir()}
-	endpoints, stop := startDevCluster(t, append(flags, "--namespace", "shop, mail", "-n", "gone")...)
+	endpoints, stop := program.startDevCluster(t, append(flags, "--namespace", "shop, mail", "-n", "gone")...)
 	run := func(args ...string) string {
 		t.Helper()
-		got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoints[0]}, "", args...)
+		got := program.run(t, []string{"ONCED_ENDPOINTS=" + endpoints[0]}, "", args...)
 		if got.code != exitOK {
 			t.Fatalf("onced %v: %+v, want exit code 0", args, got)
 		}
@@ -35,19 +35,19 @@ func TestDevCreatesNamespaces(t *testing.T) {
 	before := run("ns", "get", "shop", "-o", "json")
 	stop()
 
-	_, stop = startDevCluster(t, append(flags, "-n", "shop,later")...)
+	_, stop = program.startDevCluster(t, append(flags, "-n", "shop,later")...)
 	if after := run("ns", "get", "shop", "-o", "json"); after != before {
 		t.Errorf("a second start has changed the namespace from\n%sto\n%s", before, after)
 	}
 	run("ns", "get", "later")
 	stop()
 
-	got := runCommand(t, nil, "", append([]string{"dev", "-n", "gone"}, flags...)...)
+	got := program.run(t, nil, "", append([]string{"dev", "-n", "gone"}, flags...)...)
 	if got.code != exitRefused || !strings.Contains(got.stderr, "gone was deleted") {
 		t.Errorf("dev -n with a deleted namespace: %+v, want exit code 78 and the cause", got)
 	}
 	for _, name := range []string{"", "a b", "shop,", "../x"} {
-		got := runCommand(t, nil, "", append([]string{"dev", "-n", name}, flags...)...)
+		got := program.run(t, nil, "", append([]string{"dev", "-n", name}, flags...)...)
 		if got.code != exitUsage || !strings.Contains(got.stderr, "--namespace") || got.stdout != "" {
 			t.Errorf("dev -n %q: %+v, want only a usage error about --namespace", name, got)
 		}

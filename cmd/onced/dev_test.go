@@ -19,7 +19,7 @@ func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
 	}
 	t.Parallel()
 	base := freePortBlock(t, 3)
-	endpoints, stop := startDevCluster(t, "--port", strconv.Itoa(base))
+	endpoints, stop := program.startDevCluster(t, "--port", strconv.Itoa(base))
 	for n, e := range endpoints {
 		if want := "http://127.0.0.1:" + strconv.Itoa(base+10*n); e != want {
 			t.Errorf("endpoint %d is %s, want %s", n, e, want)
@@ -35,7 +35,7 @@ func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
 	}
 	on := func(n int, args ...string) commandResult {
 		t.Helper()
-		return runCommand(t, nil, "", append(args, "--endpoints", endpoints[n-1])...)
+		return program.run(t, nil, "", append(args, "--endpoints", endpoints[n-1])...)
 	}
 	expect := func(got commandResult, code int, in string) {
 		t.Helper()
@@ -75,7 +75,7 @@ func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
 	})
 
 	// A second cluster on the same ports is refused, and the port is named.
-	busy := runCommand(t, nil, "", "dev", "--port", strconv.Itoa(base))
+	busy := program.run(t, nil, "", "dev", "--port", strconv.Itoa(base))
 	expect(busy, exitRefused, fmt.Sprintf("port %d ", base))
 
 	if code := stop(); code != exitOK {
@@ -96,25 +96,25 @@ func TestDevKeepsItsDataAcrossARestart(t *testing.T) {
 
 	dir := t.TempDir()
 	base := strconv.Itoa(freePortBlock(t, 3))
-	endpoints, stop := startDevCluster(t, "--port", base, "--data-dir", dir)
+	endpoints, stop := program.startDevCluster(t, "--port", base, "--data-dir", dir)
 	list := strings.Join(endpoints, ",")
-	got := runCommand(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list)
+	got := program.run(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list)
 	var answer idem.Answer
 	if err := unmarshalResponse(&apicall.Response{Body: []byte(got.stdout)}, &answer); err != nil {
 		t.Fatalf("reserve: %+v (%v), want a JSON response", got, err)
 	}
-	if got := runCommand(t, nil, "", "commit", "order-0001", "--token", answer.Token, "--response", "7", "--endpoints", list); got.code != exitOK {
+	if got := program.run(t, nil, "", "commit", "order-0001", "--token", answer.Token, "--response", "7", "--endpoints", list); got.code != exitOK {
 		t.Fatalf("commit: %+v, want exit code 0", got)
 	}
 	if code := stop(); code != exitOK {
 		t.Fatalf("dev after Ctrl-C: exit code %d, want 0", code)
 	}
 
-	again, stop := startDevCluster(t, "--data-dir", dir)
+	again, stop := program.startDevCluster(t, "--data-dir", dir)
 	if strings.Join(again, ",") != list {
 		t.Errorf("endpoints after a restart = %s, want %s", again, list)
 	}
-	if got := runCommand(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list); got.code != exitOK ||
+	if got := program.run(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list); got.code != exitOK ||
 		!strings.Contains(got.stdout, `"response":7`) {
 		t.Errorf("reserve after a restart: %+v, want a replay of the response 7", got)
 	}
@@ -136,11 +136,11 @@ func TestDevStartsTheRequestedNumberOfNodes(t *testing.T) {
 	for _, n := range []int{1, 2, 5} {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			t.Parallel()
-			endpoints, stop := startDevCluster(t, "--nodes", strconv.Itoa(n), "--port", strconv.Itoa(freePortBlock(t, n)))
+			endpoints, stop := program.startDevCluster(t, "--nodes", strconv.Itoa(n), "--port", strconv.Itoa(freePortBlock(t, n)))
 			if len(endpoints) != n {
 				t.Errorf("dev printed the endpoints %s, want %d", endpoints, n)
 			}
-			if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[n-1]); got.code != exitOK {
+			if got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[n-1]); got.code != exitOK {
 				t.Errorf("reserve on the last node: %+v, want exit code 0", got)
 			}
 			if code := stop(); code != exitOK {

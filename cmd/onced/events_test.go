@@ -54,7 +54,7 @@ func TestEventsResumeAtAnotherNode(t *testing.T) {
 		a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 		code := make(chan int, 1)
 		go func() {
-			code <- a.run(ctx, "events", "-n", "payments", "--kind", "uncertain", "-o", format.name, "--endpoints", first+","+second)
+			code <- a.run(ctx, program, "events", "-n", "payments", "--kind", "uncertain", "-o", format.name, "--endpoints", first+","+second)
 		}()
 
 		waitUntilNoError(t, "events prints the events of both nodes", func() error {
@@ -92,7 +92,7 @@ func TestEventsSwitchAwayFromANodeWithoutALeader(t *testing.T) {
 	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	code := make(chan int, 1)
-	go func() { code <- a.run(ctx, "events", "--endpoints", cutOff+","+another+","+whole) }()
+	go func() { code <- a.run(ctx, program, "events", "--endpoints", cutOff+","+another+","+whole) }()
 	const want = "2026-03-03T03:12:04Z  no_leader  no leader is known\n2026-03-03T03:12:05Z  granted    payments order-0001\n"
 	waitUntilNoError(t, "events prints the event of the node that has a leader", func() error {
 		if got := stdout.String(); got != want {
@@ -112,7 +112,7 @@ func TestEventsDoNotReconnectAfterA403(t *testing.T) {
 	t.Parallel()
 	body := strings.NewReplacer("503", "403", "idempotency_unavailable", "idempotency_forbidden").Replace(unavailableBody)
 	node := newFixedResponseNode(t, 403, body)
-	if got := runCommand(t, nil, "", "events", "--endpoints", node.URL); got.code != exitDenied || len(node.paths) != 1 {
+	if got := program.run(t, nil, "", "events", "--endpoints", node.URL); got.code != exitDenied || len(node.paths) != 1 {
 		t.Errorf("events after a 403: %+v with the calls %v, want exit code 8 after one call", got, node.paths)
 	}
 }

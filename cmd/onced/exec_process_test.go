@@ -171,7 +171,7 @@ func TestExecNeverRecordsAnInterruptedJobAsDone(t *testing.T) {
 
 func TestExecReportsThatItsReleaseWasRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
 	url := startAPITokenRevokingNode(t, oncedtest.New(t), nil, func() bool { return true })
-	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "",
+	got := program.run(t, []string{"ONCED_TOKEN=old"}, "",
 		"exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
 	if got.code != exitExecNotFound || !strings.Contains(got.stderr, "could not be released") {
 		t.Errorf("exec of a missing command, with its release refused: %+v, want exit code %d and a warning",

@@ -36,7 +36,7 @@ func TestExecReplaysStandardOutputWholeOrFails(t *testing.T) { // not parallel: 
 		node := httptest.NewServer(oncedtest.New(t))
 		run := func(flags []string) commandResult {
 			args := append([]string{"exec", "--endpoints", node.URL, "--no-discovery", "--key", "report-0001"}, flags...)
-			return runCommand(t, nil, "", append(args, "--", "sh", "-c", test.script)...)
+			return program.run(t, nil, "", append(args, "--", "sh", "-c", test.script)...)
 		}
 		first, retry := run(test.first), run(test.retry)
 		node.Close()
@@ -70,7 +70,7 @@ func TestExecReplaysARecordWithoutOutputOnlyIfTheCommandHadNone(t *testing.T) {
 		}
 
 		node := httptest.NewServer(cluster)
-		got := runCommand(t, nil, "", "exec", "--endpoints", node.URL, "--no-discovery", "--key", "report-0001", "--", "true")
+		got := program.run(t, nil, "", "exec", "--endpoints", node.URL, "--no-discovery", "--key", "report-0001", "--", "true")
 		node.Close()
 		if got.code != want || !strings.Contains(got.stderr, "exit code 3") {
 			t.Errorf("the replay of %s is %+v, want exit code %d, and the recorded one in its message", response, got, want)

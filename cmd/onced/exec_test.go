@@ -113,7 +113,7 @@ func TestExecWarnsOfAnUnusedClaimThatItCouldNotAbandon(t *testing.T) {
 	defer proxy.Close()
 	var got commandResult
 	for timeout := range nodetest.GrowingTimeouts(time.Second) {
-		got = runCommand(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "", "exec", "--key", "lost-0001", "--timeout", timeout.String(), "--", "true")
+		got = program.run(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "", "exec", "--key", "lost-0001", "--timeout", timeout.String(), "--", "true")
 		if reserved.Load() {
 			break
 		}

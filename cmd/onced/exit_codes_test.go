@@ -61,12 +61,12 @@ func TestAPIErrorsMapToExitCodes(t *testing.T) {
 			}))
 			defer node.Close()
 
-			got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL)
+			got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL)
 			if got.code != tc.want || got.stdout != "" || !strings.Contains(got.stderr, "what happened ("+string(tc.code)+")") {
 				t.Errorf("text: %+v, want exit %d", got, tc.want)
 			}
 
-			got = runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL, "-o", "json")
+			got = program.run(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL, "-o", "json")
 			if got.code != tc.want || got.stdout != body+"\n" {
 				t.Errorf("json: %+v, want exit %d and the body as sent", got, tc.want)
 			}
@@ -109,7 +109,7 @@ func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 		{"token", "rotate", "x"},
 		{"token", "rm", "x"},
 	} {
-		got := runCommand(t, nil, "", append(args, "-o", "json", "--endpoints", node.URL)...)
+		got := program.run(t, nil, "", append(args, "-o", "json", "--endpoints", node.URL)...)
 		if got.code != exitConflict || got.stdout != body+"\n" || !strings.Contains(got.stderr, "idempotency_stale_token") {
 			t.Errorf("%v as JSON after a 409: %+v, want exit code 5, the problem on stdout and its code on stderr",
 				args, got)
@@ -130,13 +130,13 @@ func TestUnavailableClusterGivesExitCode3(t *testing.T) {
 		{"resolve", "order-0001", "--token", "1", "--verdict", "failed", "--reason", "r", "--actor", "a"},
 		{"sweep"},
 	} {
-		got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...)
+		got := program.run(t, nil, "", append(args, "--endpoints", node.URL)...)
 		if got.code != exitUnavailable || !strings.Contains(got.stderr, "retry the same command") {
 			t.Errorf("%v without a leader: %+v, want exit code 3 and the advice to retry", args, got)
 		}
 	}
 	for _, args := range [][]string{{"key", "ls"}, {"ns", "ls"}, {"audit"}, {"check", "ready"}, {"check", "live"}} {
-		if got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...); got.code != exitUnavailable {
+		if got := program.run(t, nil, "", append(args, "--endpoints", node.URL)...); got.code != exitUnavailable {
 			t.Errorf("%v without a leader: %+v, want exit code 3", args, got)
 		}
 	}

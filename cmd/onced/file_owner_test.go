@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/oncedtest"
 )
 
 const nodeUID = 4001
@@ -53,7 +54,7 @@ func TestRootKeepsTheFileOwnerInEveryCommand(t *testing.T) {
 	dir, port := dirOwnedByNodeUser(t), nodetest.FreePorts(t, 3)
 	run := func(code int, args ...string) {
 		t.Helper()
-		if got := runCommand(t, nil, "", args...); got.code != code {
+		if got := program.run(t, nil, "", args...); got.code != code {
 			t.Fatalf("onced %v: %+v, want exit code %d", args, got, code)
 		}
 		assertOwnedByNodeUser(t, strings.Join(args, " "), dir)
@@ -73,7 +74,7 @@ func TestRootKeepsTheFileOwnerInEveryCommand(t *testing.T) {
 	stop := serve(data)
 	exists(archive + "/*/*/bases/[^.]*")
 	exists(data + "-backups/[^.]*.onced")
-	if got := runCommand(t, nil, "", "backup", "save", saved, "--endpoints", "http://"+api); got.code != exitOK {
+	if got := program.run(t, nil, "", "backup", "save", saved, "--endpoints", "http://"+api); got.code != exitOK {
 		t.Fatalf("backup save: %+v, want exit code 0", got)
 	}
 	stop()
@@ -95,33 +96,41 @@ func TestRootKeepsTheFileOwnerInEveryCommand(t *testing.T) {
 func TestRootKeepsTheOwnerOfAClustersFolder(t *testing.T) {
 	t.Parallel()
 	folder := filepath.Join(dirOwnedByNodeUser(t), "onced-cluster")
-	runCommand(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).assertExitAndOutput(t, exitOK, "n1")
+	program.run(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).assertExitAndOutput(t, exitOK, "n1")
 	var key syscall.Stat_t
 	if err := syscall.Lstat(folder+"/ca/ca.key", &key); err != nil || key.Uid != 0 {
 		t.Errorf("the key of a new CA belongs to user %d (%v), want root", key.Uid, err)
 	}
 	requireNoError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, _ error) error { return os.Lchown(path, nodeUID, nodeUID) }))
 	for _, flag := range []string{"--renew", "--client=shop"} {
-		runCommand(t, nil, "", "init", flag, "--dir", folder).assertExitAndOutput(t, exitOK)
+		program.run(t, nil, "", "init", flag, "--dir", folder).assertExitAndOutput(t, exitOK)
 		assertOwnedByNodeUser(t, flag, folder)
 	}
 }
 
+func auditExportArgs(endpoint, cursorFile string) []string {
+	return []string{"audit", "--cursor-file", cursorFile, "-o", "json", "--endpoints", endpoint}
+}
+
 func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 	t.Parallel()
-	dir, n := dirOwnedByNodeUser(t), newAuditTrailNode(t)
-	n.cursorFile = dir + "/audit.cursor"
+	cursorFile, cluster := dirOwnedByNodeUser(t)+"/audit.cursor", oncedtest.New(t)
+	node := httptest.NewServer(cluster)
+	defer node.Close()
+
 	for _, prefix := range []string{"created", "replaced"} {
-		n.cancelKeysToAddEntries(prefix, 1)
-		runCommand(t, nil, "", n.exportArgs()...).assertExitAndOutput(t, exitOK)
-		assertOwnedByNodeUser(t, "the cursor is "+prefix, n.cursorFile)
+		postToCluster(t, cluster, "cancel", `{"key":"`+prefix+`","reason":"r"}`)
+		program.run(t, nil, "", auditExportArgs(node.URL, cursorFile)...).assertExitAndOutput(t, exitOK)
+		assertOwnedByNodeUser(t, "the cursor is "+prefix, cursorFile)
 	}
 }
 
 func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 	t.Parallel()
-	dir, rootsDir, n := dirOwnedByNodeUser(t), t.TempDir(), newAuditTrailNode(t)
-	n.cancelKeysToAddEntries("order", 1)
+	dir, rootsDir, cluster := dirOwnedByNodeUser(t), t.TempDir(), oncedtest.New(t)
+	postToCluster(t, cluster, "cancel", `{"key":"order","reason":"r"}`)
+	audited := httptest.NewServer(cluster)
+	defer audited.Close()
 	whole := backupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
@@ -137,10 +146,9 @@ func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 	))
 
 	for name, followed := range map[string]bool{"users": false, "users-dir/file": false, "roots-to-users": false, "roots": true, "roots-dir/file": true} {
-		n.cursorFile = dir + "/" + name
-		for _, args := range [][]string{{"backup", "save", dir + "/" + name, "--endpoints", node.URL}, n.exportArgs()} {
+		for _, args := range [][]string{{"backup", "save", dir + "/" + name, "--endpoints", node.URL}, auditExportArgs(audited.URL, dir+"/"+name)} {
 			requireNoError(t, os.WriteFile(file, nil, 0o600))
-			got := runCommand(t, nil, "", args...)
+			got := program.run(t, nil, "", args...)
 			written, err := os.ReadFile(file)
 			requireNoError(t, err)
 			if (len(written) > 0) != followed || (got.code == exitOK) != followed || strings.Contains(got.stderr, "belongs to user 4001") == followed {
@@ -163,7 +171,8 @@ func TestPermissionErrorIsNotReportedAsDamagedData(t *testing.T) {
 
 	saved, port := t.TempDir()+"/saved.onced", nodetest.FreePorts(t, 2)
 	requireNoError(t, os.WriteFile(saved, []byte(backupWithCommittedKey(t, time.Now())), 0o644))
-	data, _ := mustRestoreToNewDir(t, saved)
+	data := filepath.Join(t.TempDir(), "data")
+	program.run(t, nil, "", "backup", "restore", "--data-dir", data, saved).assertExitAndOutput(t, exitOK)
 
 	// Without these capabilities, the permissions of a file count for root too.
 	asPlainUser := []string{"--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all", "onced"}

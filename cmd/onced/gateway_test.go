@@ -20,7 +20,7 @@ import (
 
 func TestGatewayHelpListsEachFlagInOneGroup(t *testing.T) {
 	t.Parallel()
-	help := runCommand(t, nil, "", "gateway", "--help").stdout
+	help := program.run(t, nil, "", "gateway", "--help").stdout
 	for _, s := range append(gatewaySettings(), serverSetting{name: "config"}, serverSetting{name: "help"}) {
 		if n := len(regexp.MustCompile(`(?m)^ +(-h, )?--`+s.name+`[ \[]`).FindAllString(help, -1)); n != 1 {
 			t.Errorf("gateway --help lists --%s %d times, want once", s.name, n)
@@ -67,7 +67,7 @@ func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 		a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: c.environ}
 		ctx, stop := context.WithCancel(t.Context())
 		exited := make(chan int, 1)
-		go func() { exited <- a.run(ctx, slices.Concat([]string{"gateway"}, c.args, common)...) }()
+		go func() { exited <- a.run(ctx, program, slices.Concat([]string{"gateway"}, c.args, common)...) }()
 		started := regexp.MustCompile(`gateway on (\S+),`)
 		nodetest.Eventually(t, "the gateway serves", func() bool { return started.MatchString(stdout.String()) })
 
@@ -85,7 +85,7 @@ func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 		}
 	}
 
-	if got := runCommand(t, nil, "", slices.Concat([]string{"gateway", "false"}, common)...); got.code != exitUsage {
+	if got := program.run(t, nil, "", slices.Concat([]string{"gateway", "false"}, common)...); got.code != exitUsage {
 		t.Errorf("gateway with a value that has no flag: %+v, want exit code 2", got)
 	}
 }

@@ -35,7 +35,7 @@ func TestImportNeedsANamespace(t *testing.T) {
 	defer api.Close()
 	postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
 	importKey := func(flags ...string) commandResult {
-		return runCommand(t, nil, "key,verdict\norder-0001,committed\n",
+		return program.run(t, nil, "key,verdict\norder-0001,committed\n",
 			append([]string{"import", "--from", "-", "--endpoints", api.URL, "--timeout", "1m", "-o", "json"}, flags...)...)
 	}
 
@@ -58,7 +58,7 @@ func TestImportRefusesToMarkARedrivenKeyFailed(t *testing.T) {
 	postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
 	const file = `[{"key":"order-0001","verdict":"failed"},{"key":"order-0002","verdict":"failed"}]`
 	for _, dry := range []bool{true, false} {
-		r := runCommand(t, nil, file, "settle", "-n", "default", "--from", "-", "--endpoints", api.URL, fmt.Sprint("--dry-run=", dry))
+		r := program.run(t, nil, file, "settle", "-n", "default", "--from", "-", "--endpoints", api.URL, fmt.Sprint("--dry-run=", dry))
 		if r.code != exitConflict || !strings.Contains(r.stderr, "order-0001: line 1: the key was redriven") {
 			t.Errorf("import of a redriven key as failed, --dry-run=%v: %+v, want exit code 5 and the cause", dry, r)
 		}
@@ -88,9 +88,9 @@ func TestImportedResponseIsNotReplayedToAnIdentifiedCaller(t *testing.T) {
 			defer api.Close()
 			at := []string{"--endpoints", api.URL, "--timeout", "1m"}
 			file := fmt.Sprintf(`{"key":"order-0001","caller":%q,"verdict":"committed","response":{"chargeId":"ch_81"}}`, row.caller)
-			runCommand(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).assertExitAndOutput(t, exitOK)
+			program.run(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).assertExitAndOutput(t, exitOK)
 			postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
-			runCommand(t, nil, file, append([]string{"import", "-n", "default", "--from", "-"}, at...)...).assertExitAndOutput(t, exitOK)
+			program.run(t, nil, file, append([]string{"import", "-n", "default", "--from", "-"}, at...)...).assertExitAndOutput(t, exitOK)
 			postToCluster(t, cluster, "open", `{"reason":"all are in","actor":"ann"}`)
 
 			rule := gateway.Rule{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}

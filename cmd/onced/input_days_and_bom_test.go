@@ -44,7 +44,7 @@ func TestInputsAcceptDayDurationsAndByteOrderMarks(t *testing.T) {
 		}))
 
 		a := &app{stdout: &seen, stderr: &seen, environ: []string{"ONCED_ENDPOINTS=" + node.URL, "ONCED_TOKEN_FILE=" + save("secret")}}
-		a.run(t.Context(), args...)
+		a.run(t.Context(), program, args...)
 		node.Close()
 		if !strings.Contains(seen.String(), want) {
 			t.Errorf("onced %v sent and printed %s, want %s in it", args, &seen, want)

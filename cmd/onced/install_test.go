@@ -14,7 +14,7 @@ import (
 func TestInstallRefusesWrongArguments(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{"FOLDER is empty": {""}, "--uid 0": {"n1", "--uid", "0"}, "at most 1": {"n1", "n2"}} {
-		got := runCommand(t, nil, "", append([]string{"install", "--dry-run"}, args...)...)
+		got := program.run(t, nil, "", append([]string{"install", "--dry-run"}, args...)...)
 		if got.code != exitUsage || !strings.Contains(got.stderr, want) {
 			t.Errorf("install %q: %+v, want exit code 2 and %q", args, got, want)
 		}

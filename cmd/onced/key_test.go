@@ -26,7 +26,7 @@ func TestKeyGetShellQuotesTheProbeURLInItsResolveCommand(t *testing.T) {
 	const probe = "http://127.0.0.1/?a=$(echo\\t1)&b='`id`;"
 	postToCluster(t, cluster, "reserve", `{"key":"order-0001","probe":"`+strings.ReplaceAll(probe, `\`, `\\`)+`"}`)
 	cluster.Advance(time.Hour)
-	got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
+	got := program.run(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
 	_, after, found := strings.Cut(got.stdout, "\nonced resolve order-0001 --probe ")
 	if !found {
 		t.Fatalf("key get of an uncertain key with a probe: %+v, want a resolve --probe command", got)
@@ -54,9 +54,9 @@ func TestPrintedCommandsWorkForKeysThatLookLikeFlags(t *testing.T) {
 			t.Fatalf("the output is %q, want a command to paste", text)
 		}
 		line, _, _ = strings.Cut(line, "\n")
-		return runCommand(t, environ, "", strings.Fields(fill.Replace(line))...)
+		return program.run(t, environ, "", strings.Fields(fill.Replace(line))...)
 	}
-	keyGet := pasted(runCommand(t, environ, "", "uncertain").stderr, "inspect the oldest: ")
+	keyGet := pasted(program.run(t, environ, "", "uncertain").stderr, "inspect the oldest: ")
 	if got := pasted(keyGet.stdout, "\n"); got.code != exitOK || !strings.Contains(got.stdout, "committed") {
 		t.Errorf("the pasted resolve of the key --dry-run: %+v, want it committed; key get gave %+v", got, keyGet)
 	}
@@ -69,17 +69,17 @@ func TestKeysThatRerunAreShownAsNeedingNoOperator(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	if got := runCommand(t, nil, "", "ns", "set", "cron", "--on-lease-expiry", "rerun", "--keep-forever=false", "--endpoints", node.URL); got.code != exitOK {
+	if got := program.run(t, nil, "", "ns", "set", "cron", "--on-lease-expiry", "rerun", "--keep-forever=false", "--endpoints", node.URL); got.code != exitOK {
 		t.Fatalf("ns set: %+v, want exit code 0", got)
 	}
-	if got := runCommand(t, nil, "", "reserve", "job-0001", "-n", "cron", "--endpoints", node.URL); got.code != exitOK {
+	if got := program.run(t, nil, "", "reserve", "job-0001", "-n", "cron", "--endpoints", node.URL); got.code != exitOK {
 		t.Fatalf("reserve: %+v, want exit code 0", got)
 	}
 	cluster.Advance(time.Hour)
-	if got := runCommand(t, nil, "", "uncertain", "--endpoints", node.URL); !strings.Contains(got.stdout, "1 of these need no operator") {
+	if got := program.run(t, nil, "", "uncertain", "--endpoints", node.URL); !strings.Contains(got.stdout, "1 of these need no operator") {
 		t.Errorf("uncertain with a key that reruns: %+v, want \"1 of these need no operator\"", got)
 	}
-	if got := runCommand(t, nil, "", "key", "get", "job-0001", "-n", "cron", "--endpoints", node.URL); !strings.Contains(got.stdout, "THE NEXT CALLER RUNS") {
+	if got := program.run(t, nil, "", "key", "get", "job-0001", "-n", "cron", "--endpoints", node.URL); !strings.Contains(got.stdout, "THE NEXT CALLER RUNS") {
 		t.Errorf("key get of a key that reruns: %+v, want \"THE NEXT CALLER RUNS\"", got)
 	}
 }
@@ -94,7 +94,7 @@ func TestOutputReplacesBidiControlCharacters(t *testing.T) {
 	postToCluster(t, cluster, "reserve", `{"key":"order-0001","holder":"web\u200fgpj\u061c"}`)
 	cluster.Advance(time.Hour)
 	for _, args := range [][]string{{"uncertain"}, {"key", "get", "order-0001"}} {
-		got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...)
+		got := program.run(t, nil, "", append(args, "--endpoints", node.URL)...)
 		if !strings.Contains(got.stdout, "web\ufffdgpj\ufffd") || strings.ContainsAny(got.stdout, "\u200f\u061c") {
 			t.Errorf("%s printed %q, want the direction marks in the holder replaced", args, got.stdout)
 		}
@@ -111,17 +111,17 @@ func TestPrintedResolveFailsIfTheRecordHasChanged(t *testing.T) {
 	postToCluster(t, cluster, "reserve", `{"key":"order-0001"}`)
 	cluster.Advance(time.Hour)
 	printedResolveArgs := func() []string {
-		got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
+		got := program.run(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
 		_, last, _ := strings.Cut(got.stdout, "the next caller runs\nonced ")
 		return append(strings.Fields(strings.NewReplacer(`"$USER"`, "alice", "'"+reasonPlaceholder+"'", "looked").Replace(last)), "--endpoints", node.URL)
 	}
 	seen := printedResolveArgs()
 	postToCluster(t, cluster, "extend", `{"key":"order-0001","token":"`+fetchFencingTokenOfKey(t, cluster, "order-0001")+`"}`)
 	cluster.Advance(time.Hour)
-	if got := runCommand(t, nil, "", seen...); got.code != exitConflict || !strings.Contains(got.stderr, "idempotency_stale_version") {
+	if got := program.run(t, nil, "", seen...); got.code != exitConflict || !strings.Contains(got.stderr, "idempotency_stale_version") {
 		t.Errorf("%s after the record has changed: %+v, want exit code 5 and idempotency_stale_version", seen, got)
 	}
-	if got := runCommand(t, nil, "", printedResolveArgs()...); got.code != exitOK {
+	if got := program.run(t, nil, "", printedResolveArgs()...); got.code != exitOK {
 		t.Errorf("the resolve that a new key get prints: %+v, want exit code 0", got)
 	}
 }

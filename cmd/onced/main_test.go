@@ -8,6 +8,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
+var program = testProgram(rootCommand)
+
 func TestMain(m *testing.M) {
 	nodetest.CollectGarbageLessOften()
 	nodetest.LengthenTimeouts()

@@ -36,7 +36,7 @@ func TestForgetRemovesNoMoreThanWasConfirmedAndOutlastsAnElection(t *testing.T) 
 	}))
 	defer node.Close()
 
-	result := runCommand(t, nil, "yes\n", "ns", "forget", "shop", "--before", "2026-01-01", "--endpoints", node.URL)
+	result := program.run(t, nil, "yes\n", "ns", "forget", "shop", "--before", "2026-01-01", "--endpoints", node.URL)
 	close(calls)
 	var got []string
 	for call := range calls {
@@ -69,7 +69,7 @@ func TestForgetExplainsACountBelowTheConfirmedOne(t *testing.T) {
 	}))
 	defer node.Close()
 
-	result := runCommand(t, nil, "yes\n", "ns", "forget", "shop", "--key", "order-0001", "--endpoints", node.URL)
+	result := program.run(t, nil, "yes\n", "ns", "forget", "shop", "--key", "order-0001", "--endpoints", node.URL)
 	if !strings.Contains(result.stderr, "lacks 1 key") || !strings.Contains(result.stderr, "--dry-run") {
 		t.Errorf("the command gave %+v, want it to explain the missing key", result)
 	}

@@ -50,7 +50,7 @@ func TestNsSetSendsIfMatchWithTheVersionItRead(t *testing.T) {
 	var matches []string
 	inner := node.Config.Handler
 	node.Config.Handler = ifMatchRecordingHandler(inner, &matches)
-	if got := runCommand(t, nil, "", "ns", "set", "x", "--ttl", "1h", "--redact", "false", "--max-records", "0", "--endpoints", node.URL); got.code != exitOK {
+	if got := program.run(t, nil, "", "ns", "set", "x", "--ttl", "1h", "--redact", "false", "--max-records", "0", "--endpoints", node.URL); got.code != exitOK {
 		t.Fatalf("ns set: %+v, want exit code 0", got)
 	}
 	if want := []string{"GET ", `PUT "7"`}; fmt.Sprint(matches) != fmt.Sprint(want) {
@@ -77,7 +77,7 @@ func TestNsSetWarnsThatALongerRetentionMissesStoredKeysOnlyBelowLevel9(t *testin
 				`"records":[{"status":"committed"}],"nodes":[],"upgrade":{"active":%d}}`, retention, level)
 		}))
 		defer node.Close()
-		got := runCommand(t, nil, "", "ns", "set", "shop", "--retention", "60d", "--endpoints", node.URL)
+		got := program.run(t, nil, "", "ns", "set", "shop", "--retention", "60d", "--endpoints", node.URL)
 		if got.code != exitOK || strings.Contains(got.stderr, "onced upgrade finish") != wantWarning {
 			t.Errorf("a longer retention at level %d: %+v, want a warning: %t", level, got, wantWarning)
 		}

@@ -35,7 +35,7 @@ func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	code := make(chan int, 1)
 	go func() {
-		code <- a.run(ctx, "key", "get", "order-0001", "-n", "payments", "--watch", "--endpoints", node.URL)
+		code <- a.run(ctx, program, "key", "get", "order-0001", "-n", "payments", "--watch", "--endpoints", node.URL)
 	}()
 	shown := func(want string) func() error {
 		return func() error {

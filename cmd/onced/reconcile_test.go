@@ -16,7 +16,7 @@ import (
 
 func TestReconcilePrintsVerdictsThatResolveAccepts(t *testing.T) {
 	t.Parallel()
-	cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
+	op := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
 	dir, saved := t.TempDir(), time.Now()
 	save := func(name, text string, age time.Duration) string {
 		path := filepath.Join(dir, name)
@@ -28,7 +28,7 @@ func TestReconcilePrintsVerdictsThatResolveAccepts(t *testing.T) {
 		}
 		return path
 	}
-	export := save("open.csv", cli.run("", "uncertain", "-o", "csv").stdout, 0)
+	export := save("open.csv", op.run("", "uncertain", "-o", "csv").stdout, 0)
 	log := save("log.csv", `request_id,customer,key,route,status
 before,alice,order-0100,POST /orders/100/pay,201
 request-1,alice,order-0001,POST /orders/1/pay,500
@@ -38,24 +38,24 @@ after,alice,order-0101,POST /orders/101/pay,201
 	const begins, ends = "customer,key,id\nalice,order-0100,p1\nalice,order-0001,p2\n", "alice,order-0101,p3\n"
 	reconcile := func(ledger string, age time.Duration, flags ...string) commandResult {
 		args := []string{"reconcile", export, "--log", log, "--ledger", save("ledger.csv", ledger, age)}
-		return runCommand(t, nil, "", append(args, flags...)...)
+		return program.run(t, nil, "", append(args, flags...)...)
 	}
 	const authoritative, stateless = "--ledger-is-authoritative", "--state-column=none"
-	cli.assertResultMatches(reconcile(begins+ends, 0, stateless),
+	op.assertResultMatches(reconcile(begins+ends, 0, stateless),
 		exitOK, `\n1 +committed .*\n29 +none +the log lacks.*\n1 +none .*`+authoritative+` was not given\n$`)
-	cli.assertResultMatches(reconcile(begins+ends, time.Second, authoritative, stateless), exitOK, `\n1 +none +the ledger is older`)
-	cli.assertResultMatches(reconcile(begins, 0, authoritative, stateless),
+	op.assertResultMatches(reconcile(begins+ends, time.Second, authoritative, stateless), exitOK, `\n1 +none +the ledger is older`)
+	op.assertResultMatches(reconcile(begins, 0, authoritative, stateless),
 		exitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
 	bad := reconcile(begins+"alice\n"+ends, 0, authoritative, stateless)
-	if cli.assertResultMatches(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
+	if op.assertResultMatches(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
 		t.Errorf("reconcile with a malformed ledger printed %q, want no verdicts", bad.stdout)
 	}
-	cli.assertResultMatches(runCommand(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
+	op.assertResultMatches(program.run(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
 
 	const mixed = "customer,key,state\nalice,order-0100,paid\nalice,order-0001,Gebucht\nalice,order-0002,\nalice,order-0101,paid\n"
-	cli.assertResultMatches(reconcile(mixed, 0, authoritative, "--state-column=state", "--done=paid"), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
+	op.assertResultMatches(reconcile(mixed, 0, authoritative, "--state-column=state", "--done=paid"), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
 		`column state:\n.*\n1 +no +\(empty\)\n1 +no +Gebucht\n\n.*--done.*\nDo not remove`)
-	cli.assertResultMatches(reconcile(mixed, 0, "--state-column=state", "--done", "paid, gebucht"),
+	op.assertResultMatches(reconcile(mixed, 0, "--state-column=state", "--done", "paid, gebucht"),
 		exitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
 
 	const responses = "customer,key,http_status,resultCode\nalice,order-0001,200,Refused\n"
@@ -73,21 +73,21 @@ after,alice,order-0101,POST /orders/101/pay,201
 			t.Errorf("reconcile %s: %+v, want exit code 2, no verdicts and %q", flags, got, want)
 		}
 	}
-	cli.assertResultMatches(reconcile(responses, 0, "--state-column=resultCode", "--done=Authorised"), exitOK, `\n1 +no +Refused\n`)
+	op.assertResultMatches(reconcile(responses, 0, "--state-column=resultCode", "--done=Authorised"), exitOK, `\n1 +no +Refused\n`)
 	for _, flags := range documentedReconcileFlags(t) {
-		cli.assertResultMatches(reconcile(responses, 0, flags...), exitUsage, `no column "state".* has http_status, resultCode`)
-		cli.assertResultMatches(reconcile("customer,key\nalice,order-0001\n", 0, flags...), exitUsage, `no column "state": save`)
+		op.assertResultMatches(reconcile(responses, 0, flags...), exitUsage, `no column "state".* has http_status, resultCode`)
+		op.assertResultMatches(reconcile("customer,key\nalice,order-0001\n", 0, flags...), exitUsage, `no column "state": save`)
 		for state, done := range map[string]string{"completed": "yes", "200": "no", "Abgelehnt": "no"} {
 			ledger := "customer,key,state\nalice,order-0100," + state + "\nalice,order-0001," + state + "\n"
-			cli.assertResultMatches(reconcile(ledger, 0, flags...), exitOK, `\n1 +`+done+` +`+state)
+			op.assertResultMatches(reconcile(ledger, 0, flags...), exitOK, `\n1 +`+done+` +`+state)
 		}
 	}
 
 	verdicts := reconcile(begins+ends, 0, authoritative, stateless).stdout
-	cli.assertResultMatches(cli.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"),
+	op.assertResultMatches(op.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"),
 		exitOK)
-	cli.assertKeyStatuses("committed", "released", "uncertain")
-	if got := string(cli.getRecordWithGoClient("order-0001").Response); got != `{"id":"p2"}` {
+	op.assertKeyStatuses("committed", "released", "uncertain")
+	if got := string(op.getRecordWithGoClient("order-0001").Response); got != `{"id":"p2"}` {
 		t.Errorf("response of the resolved key = %s, want the id p2 from the ledger", got)
 	}
 }
@@ -113,7 +113,7 @@ func documentedReconcileFlags(t *testing.T) (all [][]string) {
 func TestReconcileReadsTheClusterForKeysThatTheLogLacks(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
-	cli := newOperatorCLI(t, cluster)
+	op := newOperatorCLI(t, cluster)
 	claim := func(customer, key string) string {
 		stored := idem.StoredKey(key, customer)
 		postToCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":%q,"sentKey":%q,"operation":"POST /payments","lease":"1s"}`, stored, key))
@@ -121,7 +121,7 @@ func TestReconcileReadsTheClusterForKeysThatTheLogLacks(t *testing.T) {
 	}
 	pay := func(customer, key string) {
 		stored := claim(customer, key)
-		postToCluster(t, cluster, "commit", fmt.Sprintf(`{"key":%q,"token":%q}`, stored, cli.getRecordWithGoClient(stored).Token))
+		postToCluster(t, cluster, "commit", fmt.Sprintf(`{"key":%q,"token":%q}`, stored, op.getRecordWithGoClient(stored).Token))
 	}
 	pay("carol", "before")
 	paid, unpaid := claim("alice", "1"), claim("bob", "1")
@@ -133,7 +133,7 @@ func TestReconcileReadsTheClusterForKeysThatTheLogLacks(t *testing.T) {
 		}
 		return filepath.Join(dir, name)
 	}
-	export := save("open.csv", cli.run("", "uncertain", "-o", "csv").stdout)
+	export := save("open.csv", op.run("", "uncertain", "-o", "csv").stdout)
 	pay("carol", "after")
 	args := []string{
 		"reconcile", export, "--ledger-is-authoritative", "--state-column=none",
@@ -142,7 +142,7 @@ func TestReconcileReadsTheClusterForKeysThatTheLogLacks(t *testing.T) {
 		"--ledger", save("ledger.csv", "customer,key,id\ncarol,before,p1\nalice,1,p2\ncarol,after,p3\n"),
 	}
 
-	cli.assertResultMatches(cli.run("", args...), exitOK, paid+`\S*,committed,"\{""id"":""p2""\}",.*,alice,`, unpaid+`\S*,not_applied,`)
-	cli.assertResultMatches(cli.run("", append(args, "--lineage", strings.Repeat("0", 32))...), exitOK,
+	op.assertResultMatches(op.run("", args...), exitOK, paid+`\S*,committed,"\{""id"":""p2""\}",.*,alice,`, unpaid+`\S*,not_applied,`)
+	op.assertResultMatches(op.run("", append(args, "--lineage", strings.Repeat("0", 32))...), exitOK,
 		paid+`\S*,committed,`, unpaid+`\S*,,,"the cluster could not be read`, `\nthe cluster could not be read: .*lineage`)
 }

@@ -53,7 +53,7 @@ func TestRecoverWarnsOfANewerArchiveBeforeItChangesAnything(t *testing.T) {
 	n.commitKeyAndAwaitArchive("default", "mail-sent")
 	n.stop()
 	for dir, want := range map[string]bool{stale: true, dataDir: false} {
-		got := runCommand(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
+		got := program.run(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
 		if got.assertExitAndOutput(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
 			t.Errorf("recover: %+v, want a warning that the archive is newer: %t", got, want)
 		}

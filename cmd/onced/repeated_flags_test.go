@@ -17,7 +17,7 @@ const lastValueCounts = "only the last value of a repeated flag counts: "
 func checkFlagsOnly(t *testing.T, args ...string) (warnings string, err error) {
 	t.Helper()
 	var stdout, stderr strings.Builder
-	root := (&app{stdout: &stdout, stderr: &stderr, args: args}).rootCommand()
+	root := rootCommand(&app{stdout: &stdout, stderr: &stderr, args: args})
 	cmd, _, err := root.Find(args)
 	requireNoError(t, err)
 	cmd.Args, cmd.PreRun, cmd.RunE = cobra.ArbitraryArgs, nil, func(*cobra.Command, []string) error { return nil }
@@ -32,7 +32,7 @@ func checkFlagsOnly(t *testing.T, args ...string) (warnings string, err error) {
 
 func TestEveryRepeatedFlagAccumulatesWarnsOrIsRefused(t *testing.T) {
 	t.Parallel()
-	for left := (&app{}).rootCommand().Commands(); len(left) > 0; left = slices.Concat(left[1:], left[0].Commands()) {
+	for left := rootCommand(&app{}).Commands(); len(left) > 0; left = slices.Concat(left[1:], left[0].Commands()) {
 		left[0].Flags().VisitAll(func(f *pflag.Flag) {
 			given := "--" + f.Name + "=" + f.DefValue
 			if f.Value.Type() == "string" {
@@ -77,8 +77,8 @@ func TestRepeatedFlagsAreFoundInEverySpelling(t *testing.T) {
 
 func TestLastValueWinsButASecondInputFileIsRefused(t *testing.T) {
 	t.Parallel()
-	runCommand(t, nil, "", "version", "-o", "text", "-o", "json").assertExitAndOutput(t, exitOK, `"version"`, lastValueCounts+"--output")
-	runCommand(t, nil, "", "reconcile", "keys.csv", "--log", "a", "--ledger", "b", "--ledger", "c").
+	program.run(t, nil, "", "version", "-o", "text", "-o", "json").assertExitAndOutput(t, exitOK, `"version"`, lastValueCounts+"--output")
+	program.run(t, nil, "", "reconcile", "keys.csv", "--log", "a", "--ledger", "b", "--ledger", "c").
 		assertExitAndOutput(t, exitUsage, "--ledger can be given only once")
 }
 

@@ -15,7 +15,7 @@ func TestJSONArgumentsAreSentVerbatim(t *testing.T) {
 		{"reserve", "order-0001", "-n", "pay", "--request", "-"},
 		{"commit", "order-0001", "-n", "pay", "--token", "17", "--response", typed},
 	} {
-		if got := runCommand(t, nil, typed, append(args, "--endpoints", good.URL)...); got.code != exitOK {
+		if got := program.run(t, nil, typed, append(args, "--endpoints", good.URL)...); got.code != exitOK {
 			t.Fatalf("onced %v: %+v, want exit code 0", args, got)
 		}
 	}
@@ -39,8 +39,8 @@ func TestEmptyJSONValuesAreSentAndNotOmitted(t *testing.T) {
 	t.Parallel()
 	good := newFixedResponseNode(t, 201, reservedBody)
 	for i, typed := range []string{`{}`, `[]`, `""`, `null`, `0`, `false`} {
-		runCommand(t, nil, "", "reserve", "order-0001", "--request", typed, "--endpoints", good.URL)
-		runCommand(t, nil, "", "commit", "order-0001", "--token", "17", "--response", typed, "--endpoints", good.URL)
+		program.run(t, nil, "", "reserve", "order-0001", "--request", typed, "--endpoints", good.URL)
+		program.run(t, nil, "", "commit", "order-0001", "--token", "17", "--response", typed, "--endpoints", good.URL)
 		if b := good.bodies[2*i]; !strings.Contains(b, `"request":`+typed) {
 			t.Errorf("reserve --request %s sent %s, want that value as the request", typed, b)
 		}
@@ -53,7 +53,7 @@ func TestEmptyJSONValuesAreSentAndNotOmitted(t *testing.T) {
 func TestReservePrintsTheCommitCommand(t *testing.T) {
 	t.Parallel()
 	good := newFixedResponseNode(t, 201, reservedBody)
-	got := runCommand(t, nil, "", "reserve", "order-0001", "-n", "pay", "--endpoints", good.URL)
+	got := program.run(t, nil, "", "reserve", "order-0001", "-n", "pay", "--endpoints", good.URL)
 	if !strings.Contains(got.stdout, "onced commit order-0001 --token 17 ") || !strings.Contains(got.stdout, "-n pay") {
 		t.Errorf("reserve printed\n%s\nwant the commit command, with the fencing token and the namespace", got.stdout)
 	}

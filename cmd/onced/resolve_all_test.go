@@ -23,7 +23,7 @@ func TestResolveAllSkipsKeysThatChangedMeanwhile(t *testing.T) {
 		cluster.ServeHTTP(w, r)
 	}))
 	defer node.Close()
-	got := runCommand(t, nil, "", "resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "--endpoints", node.URL)
+	got := program.run(t, nil, "", "resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "--endpoints", node.URL)
 	want := "5 uncertain: default 5; oldest 59 s\n" +
 		"failed                                  3\n" +
 		"unchanged, idempotency_already_settled  1\n" +
@@ -31,7 +31,7 @@ func TestResolveAllSkipsKeysThatChangedMeanwhile(t *testing.T) {
 	if got.code != exitConflict || got.stdout != want {
 		t.Errorf("resolve --all-of while two keys change: %+v, want exit code 5 and\n%s", got, want)
 	}
-	left := runCommand(t, nil, "", "uncertain", "--endpoints", node.URL)
+	left := program.run(t, nil, "", "uncertain", "--endpoints", node.URL)
 	if !strings.Contains(left.stdout, "1 uncertain: default 1") || !strings.Contains(left.stdout, "order-0004") {
 		t.Errorf("uncertain after the resolve printed\n%s\nwant only order-0004", left.stdout)
 	}
@@ -52,7 +52,7 @@ func TestResolveAllReportsKeysThatOthersResolvedFirst(t *testing.T) {
 		cluster.ServeHTTP(w, r)
 	}))
 	defer node.Close()
-	got := runCommand(t, nil, "", "resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "--endpoints", node.URL)
+	got := program.run(t, nil, "", "resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "--endpoints", node.URL)
 	want := "5 uncertain: default 5; oldest 59 s\n" +
 		"failed                     3\n" +
 		"failed before you said so  2\n"
@@ -85,10 +85,10 @@ func TestResolveAllFailsOverToTheNextNode(t *testing.T) {
 	defer node.Close()
 
 	args := []string{"resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "-o", "json", "--endpoints"}
-	if got := runCommand(t, nil, "", append(args, leaderless.URL)...); got.code != exitUnavailable || !strings.Contains(got.stdout, `"resolved":0`) {
+	if got := program.run(t, nil, "", append(args, leaderless.URL)...); got.code != exitUnavailable || !strings.Contains(got.stdout, `"resolved":0`) {
 		t.Errorf("resolve --all-of at a node without a leader: %+v, want exit code 3 and none resolved", got)
 	}
-	if got := runCommand(t, nil, "", append(args, leaderless.URL+","+node.URL)...); got.code != exitOK || !strings.Contains(got.stdout, `"resolved":300`) {
+	if got := program.run(t, nil, "", append(args, leaderless.URL+","+node.URL)...); got.code != exitOK || !strings.Contains(got.stdout, `"resolved":300`) {
 		t.Errorf("resolve --all-of with a second, working node: %+v, want exit code 0 and 300 resolved", got)
 	}
 	if len(sent) != 3 || strings.Count(sent[0], `"op"`) != 250 {
@@ -103,11 +103,11 @@ func TestBulkNotAppliedNeedsTheKeyCountConfirmed(t *testing.T) {
 	defer node.Close()
 	args := []string{"resolve", "--all-of", "default", "--verdict", "not_applied", "--reason", "r", "--actor", "alice", "--endpoints", node.URL}
 	for _, typed := range []string{"", "y\n", "2\n", "-3\n"} {
-		if got := runCommand(t, nil, typed, args...); got.code != exitUsage || !strings.Contains(got.stderr, "nothing has changed") {
+		if got := program.run(t, nil, typed, args...); got.code != exitUsage || !strings.Contains(got.stderr, "nothing has changed") {
 			t.Errorf("not_applied for 3 keys, confirmed with %q: %+v, want exit code 2 and no change", typed, got)
 		}
 	}
-	if got := runCommand(t, nil, "3\n", args...); got.code != exitOK || !strings.Contains(got.stdout, "not_applied  3\n") {
+	if got := program.run(t, nil, "3\n", args...); got.code != exitOK || !strings.Contains(got.stdout, "not_applied  3\n") {
 		t.Errorf("not_applied for 3 keys, confirmed with 3: %+v, want exit code 0 and 3 keys freed", got)
 	}
 }

@@ -29,17 +29,17 @@ func newOperatorCLI(t *testing.T, cluster *oncedtest.Cluster) *operatorCLI {
 	return &operatorCLI{t, cluster, node.URL}
 }
 
-func (cli *operatorCLI) run(typed string, args ...string) commandResult {
-	return runCommand(cli.t, []string{"ONCED_ENDPOINTS=" + cli.url}, typed, args...)
+func (op *operatorCLI) run(typed string, args ...string) commandResult {
+	return program.run(op.t, []string{"ONCED_ENDPOINTS=" + op.url}, typed, args...)
 }
 
 // exportUncertainRefs exports the keys, and returns their refs.
-func (cli *operatorCLI) exportUncertainRefs(args ...string) (refs []string) {
-	cli.t.Helper()
-	got := cli.run("", append([]string{"uncertain", "-o", "csv"}, args...)...)
+func (op *operatorCLI) exportUncertainRefs(args ...string) (refs []string) {
+	op.t.Helper()
+	got := op.run("", append([]string{"uncertain", "-o", "csv"}, args...)...)
 	rows, err := csv.NewReader(strings.NewReader(got.stdout)).ReadAll()
 	if got.code != exitOK || err != nil {
-		cli.t.Fatalf("uncertain -o csv: %+v (%v), want exit code 0 and valid CSV", got, err)
+		op.t.Fatalf("uncertain -o csv: %+v (%v), want exit code 0 and valid CSV", got, err)
 	}
 	for _, row := range rows[1:] {
 		refs = append(refs, row[0])
@@ -47,149 +47,149 @@ func (cli *operatorCLI) exportUncertainRefs(args ...string) (refs []string) {
 	return refs
 }
 
-func (cli *operatorCLI) resolveFromFile(rows []string, typed string, flags ...string) commandResult {
-	file := filepath.Join(cli.t.TempDir(), "open.csv")
+func (op *operatorCLI) resolveFromFile(rows []string, typed string, flags ...string) commandResult {
+	file := filepath.Join(op.t.TempDir(), "open.csv")
 	if err := os.WriteFile(file, []byte("ref,verdict,response\n"+strings.Join(rows, "\n")+"\n"), 0o600); err != nil {
-		cli.t.Fatal(err)
+		op.t.Fatal(err)
 	}
-	return cli.run(typed, append([]string{"resolve", "--from", file, "--reason", "the ledger", "--actor", "alice"}, flags...)...)
+	return op.run(typed, append([]string{"resolve", "--from", file, "--reason", "the ledger", "--actor", "alice"}, flags...)...)
 }
 
-func (cli *operatorCLI) getRecordWithGoClient(key string) *idem.Record {
-	cli.t.Helper()
-	r, err := cli.Client().Get(cli.t.Context(), client.GetRequest{Key: key})
+func (op *operatorCLI) getRecordWithGoClient(key string) *idem.Record {
+	op.t.Helper()
+	r, err := op.Client().Get(op.t.Context(), client.GetRequest{Key: key})
 	if err != nil {
-		cli.t.Fatal(err)
+		op.t.Fatal(err)
 	}
 	return r
 }
 
 // assertKeyStatuses checks the statuses of order-0001 and on.
-func (cli *operatorCLI) assertKeyStatuses(statuses ...string) {
-	cli.t.Helper()
+func (op *operatorCLI) assertKeyStatuses(statuses ...string) {
+	op.t.Helper()
 	for i, want := range statuses {
-		if r := cli.getRecordWithGoClient(fmt.Sprintf("order-%04d", i+1)); r.Status != want {
-			cli.t.Errorf("%s is %s, want %s", r.Key, r.Status, want)
+		if r := op.getRecordWithGoClient(fmt.Sprintf("order-%04d", i+1)); r.Status != want {
+			op.t.Errorf("%s is %s, want %s", r.Key, r.Status, want)
 		}
 	}
 }
 
 // assertResultMatches checks the exit code, and that the output matches each expression.
-func (cli *operatorCLI) assertResultMatches(got commandResult, code int, expressions ...string) {
-	cli.t.Helper()
+func (op *operatorCLI) assertResultMatches(got commandResult, code int, expressions ...string) {
+	op.t.Helper()
 	if got.code != code {
-		cli.t.Errorf("the command ended with %+v, want exit code %d", got, code)
+		op.t.Errorf("the command ended with %+v, want exit code %d", got, code)
 	}
 	for _, e := range expressions {
 		if !regexp.MustCompile(e).MatchString(got.stdout + got.stderr) {
-			cli.t.Errorf("the command ended with %+v, want its output to match %#q", got, e)
+			op.t.Errorf("the command ended with %+v, want its output to match %#q", got, e)
 		}
 	}
 }
 
 func TestResolveFromFileAppliesEachVerdictOnce(t *testing.T) {
 	t.Parallel()
-	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 5))
-	ref := cli.exportUncertainRefs()
+	op := newOperatorCLI(t, clusterWithUncertainKeys(t, 5))
+	ref := op.exportUncertainRefs()
 	rows := []string{
 		ref[0] + `,committed,"{""id"":10.10}"`, ref[1] + ",failed,",
 		ref[2] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",,", "checked by alice,,",
 	}
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run"), exitOK,
+	op.assertResultMatches(op.resolveFromFile(rows, "", "--dry-run"), exitOK,
 		`committed +1 +1 +0`, `no verdict, so they stay as they are: 1\n`, `without --dry-run 3 keys`)
-	cli.assertResultMatches(cli.resolveFromFile(rows, "3\n"), exitUsage, "would free 1 keys")
-	cli.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain", "uncertain")
+	op.assertResultMatches(op.resolveFromFile(rows, "3\n"), exitUsage, "would free 1 keys")
+	op.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain", "uncertain")
 
-	cli.assertResultMatches(cli.resolveFromFile(rows, "1\n"), exitOK, `resolved +3\n +committed +1\n +failed +1\n +not_applied +1\n`)
-	cli.assertKeyStatuses("committed", "failed", "released", "uncertain", "uncertain")
-	first := cli.getRecordWithGoClient("order-0001")
+	op.assertResultMatches(op.resolveFromFile(rows, "1\n"), exitOK, `resolved +3\n +committed +1\n +failed +1\n +not_applied +1\n`)
+	op.assertKeyStatuses("committed", "failed", "released", "uncertain", "uncertain")
+	first := op.getRecordWithGoClient("order-0001")
 	if string(first.Response) != `{"id":10.10}` || first.Resolution.Actor != "alice" {
 		t.Errorf("the resolved record = %+v, want the response as in the file, and the actor alice", first)
 	}
 
-	cli.assertResultMatches(cli.resolveFromFile(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
-	cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",committed,7"}, ""),
+	op.assertResultMatches(op.resolveFromFile(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
+	op.assertResultMatches(op.resolveFromFile([]string{ref[0] + ",committed,7"}, ""),
 		exitConflict, "line 2: order-0001: skipped: .*already_settled")
-	if again := cli.getRecordWithGoClient("order-0001"); again.Version != first.Version {
+	if again := op.getRecordWithGoClient("order-0001"); again.Version != first.Version {
 		t.Errorf("the record after repeated resolves = %+v, want still version %d", again, first.Version)
 	}
 }
 
 func TestResolveDryRunShowsOneSampleResponse(t *testing.T) {
 	t.Parallel()
-	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
-	ref := cli.exportUncertainRefs()
+	op := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
+	ref := op.exportUncertainRefs()
 	rows := []string{ref[0] + ",not_applied,", ref[1] + ",committed,\"{\n\"\"balance\"\": \"\"9\u202e\"\"}\"", ref[2] + ",committed,7"}
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run"),
+	op.assertResultMatches(op.resolveFromFile(rows, "", "--dry-run"),
 		exitOK, `line 3:\n  \{"balance":"9\\u202e"\}\n\nnothing has changed`)
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
+	op.assertResultMatches(op.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
 		exitOK, `"sampleResponse":\{"line":3,"response":\{"balance":`)
 	long := []string{ref[0] + ",committed," + strings.Repeat("7", sampleLength+5)}
-	cli.assertResultMatches(cli.resolveFromFile(long, "", "--dry-run"), exitOK, `7 and 5 more characters\n`)
+	op.assertResultMatches(op.resolveFromFile(long, "", "--dry-run"), exitOK, `7 and 5 more characters\n`)
 }
 
 func TestResolveFromFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
 	t.Parallel()
-	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
-	ref := cli.exportUncertainRefs()
-	cli.assertResultMatches(cli.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
-	cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"),
+	op := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
+	ref := op.exportUncertainRefs()
+	op.assertResultMatches(op.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
+	op.assertResultMatches(op.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"),
 		exitUsage, "line 3: the namespace is held")
-	cli.assertKeyStatuses("uncertain", "uncertain")
-	cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",committed,"}, ""),
+	op.assertKeyStatuses("uncertain", "uncertain")
+	op.assertResultMatches(op.resolveFromFile([]string{ref[0] + ",committed,"}, ""),
 		exitOK, "For a committed row without a response none is recorded")
-	cli.assertKeyStatuses("committed", "uncertain")
+	op.assertKeyStatuses("committed", "uncertain")
 }
 
 func TestRepeatedResolveAcceptsTheOriginalYesAllCount(t *testing.T) {
 	t.Parallel()
-	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
+	op := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
 	var rows []string
-	for _, ref := range cli.exportUncertainRefs() {
+	for _, ref := range op.exportUncertainRefs() {
 		rows = append(rows, ref+",not_applied,")
 	}
-	cli.assertResultMatches(cli.resolveFromFile(rows[:1], "", "--yes-all", "1"), exitOK)
+	op.assertResultMatches(op.resolveFromFile(rows[:1], "", "--yes-all", "1"), exitOK)
 	for _, wrong := range []string{"1", "4"} {
-		cli.assertResultMatches(cli.resolveFromFile(rows, "", "--yes-all", wrong),
+		op.assertResultMatches(op.resolveFromFile(rows, "", "--yes-all", wrong),
 			exitUsage, "would free 2 keys, and the number given is "+wrong)
 	}
-	cli.assertResultMatches(cli.resolveFromFile(rows, ""),
+	op.assertResultMatches(op.resolveFromFile(rows, ""),
 		exitUsage, `confirm: \n`, "would free 2 keys, and that number was not confirmed", "--yes-all 2")
-	cli.assertKeyStatuses("released", "uncertain", "uncertain")
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
-	cli.assertKeyStatuses("released", "released", "released")
+	op.assertKeyStatuses("released", "uncertain", "uncertain")
+	op.assertResultMatches(op.resolveFromFile(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
+	op.assertKeyStatuses("released", "released", "released")
 }
 
 func TestResolveFromAStaleExportNeverChangesANewAttempt(t *testing.T) {
 	t.Parallel()
 	for _, verdict := range verdicts {
-		cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
-		ref := cli.exportUncertainRefs()
-		cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",not_applied,"}, "1\n"), exitOK)
-		postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0001","lease":"1s"}`)
-		postToCluster(t, cli.Cluster, "extend",
-			`{"key":"order-0002","lease":"1s","token":"`+fetchFencingTokenOfKey(t, cli, "order-0002")+`"}`)
-		cli.Advance(time.Minute)
+		op := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
+		ref := op.exportUncertainRefs()
+		op.assertResultMatches(op.resolveFromFile([]string{ref[0] + ",not_applied,"}, "1\n"), exitOK)
+		postToCluster(t, op.Cluster, "reserve", `{"key":"order-0001","lease":"1s"}`)
+		postToCluster(t, op.Cluster, "extend",
+			`{"key":"order-0002","lease":"1s","token":"`+fetchFencingTokenOfKey(t, op, "order-0002")+`"}`)
+		op.Advance(time.Minute)
 		rows := []string{ref[0] + "," + verdict + ",", ref[1] + "," + verdict + ",", ref[2] + ",failed,"}
-		cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run"),
+		op.assertResultMatches(op.resolveFromFile(rows, "", "--dry-run"),
 			exitOK, "line 2: order-0001: resolved or changed", "without --dry-run 1 keys")
-		cli.assertResultMatches(cli.resolveFromFile(rows, ""),
+		op.assertResultMatches(op.resolveFromFile(rows, ""),
 			exitConflict, "line 2: order-0001: .*stale_token", "line 3: order-0002: .*stale_version")
-		cli.assertKeyStatuses("uncertain", "uncertain", "failed")
+		op.assertKeyStatuses("uncertain", "uncertain", "failed")
 	}
 }
 
 func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 	t.Parallel()
-	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
-	postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0003","lease":"1s","redriveFor":"1h"}`)
-	cli.Advance(time.Minute)
-	postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0004","lease":"30s"}`)
-	postToCluster(t, cli.Cluster, "doubt",
-		`{"key":"order-0004","reason":"502","token":"`+fetchFencingTokenOfKey(t, cli, "order-0004")+`"}`)
-	cli.assertResultMatches(cli.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
-	ref := cli.exportUncertainRefs()
-	cli.Advance(time.Minute) // the end of the lease does not make the old export good
+	op := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
+	postToCluster(t, op.Cluster, "reserve", `{"key":"order-0003","lease":"1s","redriveFor":"1h"}`)
+	op.Advance(time.Minute)
+	postToCluster(t, op.Cluster, "reserve", `{"key":"order-0004","lease":"30s"}`)
+	postToCluster(t, op.Cluster, "doubt",
+		`{"key":"order-0004","reason":"502","token":"`+fetchFencingTokenOfKey(t, op, "order-0004")+`"}`)
+	op.assertResultMatches(op.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
+	ref := op.exportUncertainRefs()
+	op.Advance(time.Minute) // the end of the lease does not make the old export good
 
 	good := ref[0] + ",committed,"
 	for row, why := range map[string]string{
@@ -202,7 +202,7 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 		ref[2] + ",not_applied,": "add --all-attempts",
 		ref[3] + ",not_applied,": "the lease still ran",
 	} {
-		cli.assertResultMatches(cli.resolveFromFile([]string{good, row}, "1\n"), exitUsage, "line 3: .*"+why, "nothing has changed")
+		op.assertResultMatches(op.resolveFromFile([]string{good, row}, "1\n"), exitUsage, "line 3: .*"+why, "nothing has changed")
 	}
 	for _, flags := range [][]string{
 		{"--sure"},
@@ -214,29 +214,29 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 		{"--actor", "a\nb"},
 		{"-n", "other"},
 	} {
-		cli.assertResultMatches(cli.resolveFromFile([]string{good}, "", flags...), exitUsage)
+		op.assertResultMatches(op.resolveFromFile([]string{good}, "", flags...), exitUsage)
 	}
-	cli.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain")
+	op.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain")
 
 	rows := []string{ref[1] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",committed,"}
-	cli.assertResultMatches(cli.resolveFromFile(rows, "2\n", "--all-attempts"), exitOK, "1 of the 2 keys to free have an effect id")
-	cli.assertKeyStatuses("uncertain", "released", "released", "committed")
+	op.assertResultMatches(op.resolveFromFile(rows, "2\n", "--all-attempts"), exitOK, "1 of the 2 keys to free have an effect id")
+	op.assertKeyStatuses("uncertain", "released", "released", "committed")
 }
 
 func TestExportAndResolveSpanPagesAndNamespaces(t *testing.T) {
 	t.Parallel()
-	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, maxPageSize+2))
-	cli.assertResultMatches(cli.run("", "ns", "set", "mail"), exitOK)
-	cli.assertResultMatches(cli.run("", "reserve", "order-0001", "-n", "mail", "--lease", "1s"), exitOK)
-	cli.Advance(time.Minute)
+	op := newOperatorCLI(t, clusterWithUncertainKeys(t, maxPageSize+2))
+	op.assertResultMatches(op.run("", "ns", "set", "mail"), exitOK)
+	op.assertResultMatches(op.run("", "reserve", "order-0001", "-n", "mail", "--lease", "1s"), exitOK)
+	op.Advance(time.Minute)
 	var rows []string
-	for _, ref := range cli.exportUncertainRefs() {
+	for _, ref := range op.exportUncertainRefs() {
 		rows = append(rows, ref+",failed,")
 	}
-	cli.assertResultMatches(cli.resolveFromFile(rows[:len(rows)-1], ""), exitOK, "250 of 1,002", `resolved +1,002`)
-	cli.assertResultMatches(cli.run("", "uncertain", "-n", "default"),
+	op.assertResultMatches(op.resolveFromFile(rows[:len(rows)-1], ""), exitOK, "250 of 1,002", `resolved +1,002`)
+	op.assertResultMatches(op.run("", "uncertain", "-n", "default"),
 		exitOK, "^nothing is uncertain in default\nin all namespaces, 1 uncertain: mail 1")
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "-o", "json"), exitOK, `"resolved":1,"before":1002,`)
+	op.assertResultMatches(op.resolveFromFile(rows, "", "-o", "json"), exitOK, `"resolved":1,"before":1002,`)
 }
 
 // clusterWithUncertainRouteKeys leaves 30 keys of one route uncertain, and one of a route that looks like it.
@@ -258,9 +258,9 @@ func TestResolveRefusesResponsesThatCannotBeReplayed(t *testing.T) {
 	postToCluster(t, cluster, "reserve", `{"key":"order-0003","lease":"1s","operation":"POST /pay"}`)
 	postToCluster(t, cluster, "reserve", `{"key":"order-0004","lease":"1s","operation":"backup","holder":"`+execHolderName()+`"}`)
 	cluster.Advance(time.Minute)
-	cli := newOperatorCLI(t, cluster)
-	cli.assertResultMatches(cli.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)
-	refs, long := cli.exportUncertainRefs(), strings.Repeat("x ", 16)
+	op := newOperatorCLI(t, cluster)
+	op.assertResultMatches(op.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)
+	refs, long := op.exportUncertainRefs(), strings.Repeat("x ", 16)
 	row := func(i int, response string) string {
 		return refs[i] + `,committed,"` + strings.ReplaceAll(response, `"`, `""`) + `"`
 	}
@@ -277,35 +277,35 @@ func TestResolveRefusesResponsesThatCannotBeReplayed(t *testing.T) {
 	} {
 		key := fmt.Sprintf("order-%04d", v.i+1)
 		verdict := []string{"--verdict", "committed", "--response", v.response, "--reason", "seen", "--actor", "alice"}
-		cli.assertResultMatches(cli.run("", append([]string{"resolve", key, "--token", fetchFencingTokenOfKey(t, cluster, key)}, verdict...)...), exitUsage, v.why)
-		cli.assertResultMatches(cli.run("", append([]string{"resolve", "--all-of", "default"}, verdict...)...), exitUsage, v.why)
+		op.assertResultMatches(op.run("", append([]string{"resolve", key, "--token", fetchFencingTokenOfKey(t, cluster, key)}, verdict...)...), exitUsage, v.why)
+		op.assertResultMatches(op.run("", append([]string{"resolve", "--all-of", "default"}, verdict...)...), exitUsage, v.why)
 		if v.response != "null" { // in a file, that is no response
-			cli.assertResultMatches(cli.resolveFromFile([]string{row(v.i, v.response)}, ""), exitUsage, "line 2: .*"+v.why)
+			op.assertResultMatches(op.resolveFromFile([]string{row(v.i, v.response)}, ""), exitUsage, "line 2: .*"+v.why)
 		}
 	}
-	cli.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain")
+	op.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain")
 
 	rows := []string{row(0, `{ "id": "`+long[1:]+`" }`), row(1, `" {\"id\":1}"`), row(2, `"{not JSON"`), row(3, `{"exitCode":3}`)}
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
+	op.assertResultMatches(op.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
 		exitOK, `"changedResponses":\[\{"line":3,"namespace":"default","key":"order-0002"`)
-	cli.assertResultMatches(cli.resolveFromFile(rows, ""), exitOK, "cannot be replaced later: 1\n", "line 3: order-0002: .*string with JSON in it")
-	if got, want := string(cli.getRecordWithGoClient("order-0001").Response), `{"id":"`+long[1:]+`"}`; got != want {
+	op.assertResultMatches(op.resolveFromFile(rows, ""), exitOK, "cannot be replaced later: 1\n", "line 3: order-0002: .*string with JSON in it")
+	if got, want := string(op.getRecordWithGoClient("order-0001").Response), `{"id":"`+long[1:]+`"}`; got != want {
 		t.Errorf("the response at the limit is replayed as %s, want %s", got, want)
 	}
-	cli.assertResultMatches(cli.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
+	op.assertResultMatches(op.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
 		"import", "-n", "default", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
 }
 
 func TestResolveSaysThatARepeatedVerdictWasRecorded(t *testing.T) {
 	t.Parallel()
 	cluster := clusterWithUncertainKeys(t, 1)
-	cli := newOperatorCLI(t, cluster)
-	rows, token := []string{cli.exportUncertainRefs()[0] + ",not_applied,"}, fetchFencingTokenOfKey(t, cluster, "order-0001")
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--yes-all", "1"), exitOK)
+	op := newOperatorCLI(t, cluster)
+	rows, token := []string{op.exportUncertainRefs()[0] + ",not_applied,"}, fetchFencingTokenOfKey(t, cluster, "order-0001")
+	op.assertResultMatches(op.resolveFromFile(rows, "", "--yes-all", "1"), exitOK)
 	postToCluster(t, cluster, "reserve", `{"key":"order-0001"}`)
 
-	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--yes-all", "1"), exitOK, `had this verdict already +1`)
-	cli.assertResultMatches(cli.run("", "resolve", "order-0001", "--token", token, "--verdict", "not_applied", "--reason", "seen", "--actor", "alice"),
+	op.assertResultMatches(op.resolveFromFile(rows, "", "--yes-all", "1"), exitOK, `had this verdict already +1`)
+	op.assertResultMatches(op.run("", "resolve", "order-0001", "--token", token, "--verdict", "not_applied", "--reason", "seen", "--actor", "alice"),
 		exitConflict, "not_applied was already recorded.*a retry has since claimed the key")
-	cli.assertKeyStatuses("pending")
+	op.assertKeyStatuses("pending")
 }

@@ -64,7 +64,7 @@ func TestResolveByProbeAppliesOnlyFinalVerdicts(t *testing.T) {
 		cluster.Advance(time.Hour)
 
 		says = c.says
-		got := runCommand(t, []string{"ONCED_ENDPOINTS=" + api.URL}, "", "resolve", key, "--probe", service.URL, "--actor", "alice")
+		got := program.run(t, []string{"ONCED_ENDPOINTS=" + api.URL}, "", "resolve", key, "--probe", service.URL, "--actor", "alice")
 		if got.code != c.code || !strings.Contains(got.stderr, "200 OK\n"+c.says) || !strings.Contains(got.stdout+got.stderr, c.told) {
 			t.Errorf("resolve --probe with the response %s: %+v, want exit code %d, that response and %q",
 				c.says, got, c.code, c.told)
@@ -88,7 +88,7 @@ func TestResolveDuringALeaseAdvisesStoppingTheHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	advisesToStop := func() bool {
-		got := runCommand(t, nil, "", "resolve", "order-0001", "--token", claim.Claim.Token, "--verdict", "not_applied",
+		got := program.run(t, nil, "", "resolve", "order-0001", "--token", claim.Claim.Token, "--verdict", "not_applied",
 			"--reason", "r", "--actor", "a", "--endpoints", node.URL)
 		if !strings.Contains(got.stderr, "see when its lease expires") {
 			t.Fatalf("resolve during a lease: %+v, want the hint to see when the lease expires", got)
