@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,49 +16,49 @@ import (
 	"github.com/onced/onced/internal/timeouts"
 )
 
-const defaultEndpoint = "http://127.0.0.1:4747"
+const DefaultEndpoint = "http://127.0.0.1:4747"
 
-// apiClient has the flags of a command that calls the HTTP API, and sends its calls. A call tries the
+// APIClient has the flags of a command that calls the HTTP API, and sends its calls. A call tries the
 // endpoints in turn until one node decides it. The client keeps no connection state, so a command may
 // copy it to change the endpoints or the timeout of some calls. What the responses have shown of the
 // cluster is in app.observed, which all copies share.
-type apiClient struct {
-	endpointList string
-	trustFlags   tlsAndLineageFlags
-	timeout      time.Duration
-	out          outputFormat
-	tokenFile    string
-	token        string // from tokenFile or the environment; set by endpoints
-	ifMatch      uint64 // version that the resource of every call must have; 0: any
+type APIClient struct {
+	EndpointList string
+	TrustFlags   TLSAndLineageFlags
+	Timeout      time.Duration
+	Out          OutputFormat
+	TokenFile    string
+	Token        string // from tokenFile or the environment; set by endpoints
+	IfMatch      uint64 // version that the resource of every call must have; 0: any
 }
 
-func (c *apiClient) addFlags(cmd *cobra.Command) {
-	c.addConnectionFlags(cmd)
-	c.out.addFlag(cmd)
+func (c *APIClient) AddFlags(cmd *cobra.Command) {
+	c.AddConnectionFlags(cmd)
+	c.Out.AddFlag(cmd)
 }
 
-// addConnectionFlags is addFlags for a command that has only one output format.
-func (c *apiClient) addConnectionFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&c.endpointList, "endpoints", "",
-		"base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
-	c.trustFlags.addFlags(cmd)
-	cmd.Flags().DurationVar(&c.timeout, "timeout", timeouts.Of(5*time.Second), "timeout of the request to each node")
-	addAPITokenFileFlag(cmd, &c.tokenFile)
+// AddConnectionFlags is AddFlags for a command that has only one output format.
+func (c *APIClient) AddConnectionFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&c.EndpointList, "endpoints", "",
+		"base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+DefaultEndpoint+")")
+	c.TrustFlags.AddFlags(cmd)
+	cmd.Flags().DurationVar(&c.Timeout, "timeout", timeouts.Of(5*time.Second), "timeout of the request to each node")
+	AddAPITokenFileFlag(cmd, &c.TokenFile)
 }
 
-// loadEndpointsAndToken returns the base URLs of the nodes, in the order in which to try them. It
+// LoadEndpointsAndToken returns the base URLs of the nodes, in the order in which to try them. It
 // also checks --timeout and reads the token.
-func (c *apiClient) loadEndpointsAndToken(a *app) ([]string, error) {
-	from, list := "--endpoints", c.endpointList
+func (c *APIClient) LoadEndpointsAndToken(a *App) ([]string, error) {
+	from, list := "--endpoints", c.EndpointList
 	if list == "" {
-		from, list = "ONCED_ENDPOINTS", a.getenv("ONCED_ENDPOINTS")
+		from, list = "ONCED_ENDPOINTS", a.Getenv("ONCED_ENDPOINTS")
 	}
 	if list == "" {
-		list = defaultEndpoint
+		list = DefaultEndpoint
 	}
 
-	if c.timeout <= 0 {
-		return nil, usageErrorf("--timeout %s: use a duration above zero", c.timeout)
+	if c.Timeout <= 0 {
+		return nil, UsageErrorf("--timeout %s: use a duration above zero", c.Timeout)
 	}
 
 	var endpoints []string
@@ -71,57 +72,57 @@ func (c *apiClient) loadEndpointsAndToken(a *app) ([]string, error) {
 		}
 		u, err := url.Parse(e)
 		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
-			return nil, usageErrorf("%s: %s is not a base URL such as %s", from, quote(e), defaultEndpoint)
+			return nil, UsageErrorf("%s: %s is not a base URL such as %s", from, strconv.Quote(e), DefaultEndpoint)
 		}
 		endpoints = append(endpoints, e)
 	}
 	if len(endpoints) == 0 {
-		return nil, usageErrorf("%s names no endpoint", from)
+		return nil, UsageErrorf("%s names no endpoint", from)
 	}
 
 	var err error
-	c.token, err = a.loadAPIToken(c.tokenFile, endpoints)
+	c.Token, err = a.loadAPIToken(c.TokenFile, endpoints)
 	return endpoints, err
 }
 
 // refuseEmptyEndpoints refuses --endpoints "$UNSET". The command would go to the default
 // address, where another cluster may run.
-func (a *app) refuseEmptyEndpoints(cmd *cobra.Command, _ []string) error {
+func (a *App) refuseEmptyEndpoints(cmd *cobra.Command, _ []string) error {
 	f := cmd.Flags().Lookup("endpoints")
-	if f != nil && f.Changed && f.Value.String() == "" && a.getenv("ONCED_ENDPOINTS") == "" {
-		return usageErrorf("--endpoints is empty: name at least one node, such as %s", defaultEndpoint)
+	if f != nil && f.Changed && f.Value.String() == "" && a.Getenv("ONCED_ENDPOINTS") == "" {
+		return UsageErrorf("--endpoints is empty: name at least one node, such as %s", DefaultEndpoint)
 	}
 	return nil
 }
 
-// newCaller returns a caller with the endpoints, credentials and timeout of the flags.
-func (c *apiClient) newCaller(a *app) (r apicall.SinglePassCaller, err error) {
-	if r.Endpoints, err = c.loadEndpointsAndToken(a); err != nil {
+// NewCaller returns a caller with the endpoints, credentials and timeout of the flags.
+func (c *APIClient) NewCaller(a *App) (r apicall.SinglePassCaller, err error) {
+	if r.Endpoints, err = c.LoadEndpointsAndToken(a); err != nil {
 		return r, err
 	}
-	r.Token, r.Timeout, r.Observed = c.token, c.timeout, cmp.Or(a.observed, &apicall.ObservedCluster{})
-	r.Observed.ExpectLineage(c.trustFlags.wantedLineage(a))
-	r.Header = http.Header{"User-Agent": {"onced/" + buildVersion()}}
-	r.Certificates, err = c.trustFlags.loadCertificates(a)
+	r.Token, r.Timeout, r.Observed = c.Token, c.Timeout, cmp.Or(a.Observed, &apicall.ObservedCluster{})
+	r.Observed.ExpectLineage(c.TrustFlags.WantedLineage(a))
+	r.Header = http.Header{"User-Agent": {"onced/" + BuildVersion()}}
+	r.Certificates, err = c.TrustFlags.LoadCertificates(a)
 	return r, err
 }
 
-// do sends a call. body is its JSON, or nil if it has none. wait is how long the call
-// may wait in addition to the time for a decision. Pass its errors to explainCallError.
-func (c *apiClient) do(
-	ctx context.Context, a *app, method, path string, body []byte, wait time.Duration,
+// Do sends a call. body is its JSON, or nil if it has none. wait is how long the call
+// may wait in addition to the time for a decision. Pass its errors to ExplainCallError.
+func (c *APIClient) Do(
+	ctx context.Context, a *App, method, path string, body []byte, wait time.Duration,
 ) (*apicall.Response, error) {
-	caller, err := c.newCaller(a)
+	caller, err := c.NewCaller(a)
 	if err != nil {
 		return nil, err
 	}
 	claims := method == http.MethodPost && (strings.HasSuffix(path, "/reserve") || strings.HasSuffix(path, "/cancel"))
-	return caller.Do(ctx, &apicall.Request{Method: method, Path: path, Body: body, Wait: wait, Match: c.ifMatch, Claims: claims})
+	return caller.Do(ctx, &apicall.Request{Method: method, Path: path, Body: body, Wait: wait, Match: c.IfMatch, Claims: claims})
 }
 
-// openStream sends a GET and returns its response as a stream, which may take up to atMost.
-func (c *apiClient) openStream(ctx context.Context, a *app, path string, atMost time.Duration) (io.ReadCloser, error) {
-	caller, err := c.newCaller(a)
+// OpenStream sends a GET and returns its response as a stream, which may take up to atMost.
+func (c *APIClient) OpenStream(ctx context.Context, a *App, path string, atMost time.Duration) (io.ReadCloser, error) {
+	caller, err := c.NewCaller(a)
 	if err != nil {
 		return nil, err
 	}
@@ -132,8 +133,8 @@ func (c *apiClient) openStream(ctx context.Context, a *app, path string, atMost 
 	return r.Stream, nil
 }
 
-// newQuery returns a query from alternating names and values. It leaves out empty values.
-func newQuery(parameters ...string) url.Values {
+// NewQuery returns a query from alternating names and values. It leaves out empty values.
+func NewQuery(parameters ...string) url.Values {
 	query := url.Values{}
 	for i := 0; i < len(parameters); i += 2 {
 		if parameters[i+1] != "" {
@@ -143,15 +144,15 @@ func newQuery(parameters ...string) url.Values {
 	return query
 }
 
-func withQuery(path string, query url.Values) string {
+func WithQuery(path string, query url.Values) string {
 	if len(query) == 0 {
 		return path
 	}
 	return path + "?" + query.Encode()
 }
 
-// namespaceAPIPath returns the API path of something in a namespace.
-func namespaceAPIPath(namespace string, parts ...string) string {
+// NamespaceAPIPath returns the API path of something in a namespace.
+func NamespaceAPIPath(namespace string, parts ...string) string {
 	path := "/v1/namespaces/" + url.PathEscape(namespace)
 	for _, p := range parts {
 		path += "/" + url.PathEscape(p)

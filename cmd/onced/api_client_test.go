@@ -15,21 +15,21 @@ import (
 // and each is asked with the same attemptId (B37).
 func TestB37_FailOverKeepsTheAttemptID(t *testing.T) {
 	t.Parallel()
-	dead := deadEndpoint(t)
-	breaks := newFixedResponseNode(t, 0, "")
-	noLeader := newFixedResponseNode(t, 503, unavailableBody)
-	good := newFixedResponseNode(t, 201, reservedBody)
+	dead := DeadEndpoint(t)
+	breaks := NewFixedResponseNode(t, 0, "")
+	noLeader := NewFixedResponseNode(t, 503, UnavailableBody)
+	good := NewFixedResponseNode(t, 201, ReservedBody)
 	endpoints := strings.Join([]string{dead, breaks.URL, noLeader.URL, good.URL}, ",")
-	got := program.run(t, []string{"ONCED_ENDPOINTS=" + endpoints}, "", "reserve", "order-0001")
-	if got.code != exitOK {
+	got := program.Run(t, []string{"ONCED_ENDPOINTS=" + endpoints}, "", "reserve", "order-0001")
+	if got.Code != ExitOK {
 		t.Fatalf("reserve with three failing nodes before a good one: %+v, want exit code 0", got)
 	}
-	id := good.receivedAttemptIDs(t)[0]
+	id := good.ReceivedAttemptIDs(t)[0]
 	if len(id) < 16 {
 		t.Errorf("reserve sent the attemptId %q, want at least 16 characters", id)
 	}
-	for _, n := range []*fixedResponseNode{breaks, noLeader} {
-		if ids := n.receivedAttemptIDs(t); len(ids) != 1 || ids[0] != id {
+	for _, n := range []*FixedResponseNode{breaks, noLeader} {
+		if ids := n.ReceivedAttemptIDs(t); len(ids) != 1 || ids[0] != id {
 			t.Errorf("a failing node got the attemptIds %q, want one call with %q, as the last node got", ids, id)
 		}
 	}
@@ -38,21 +38,21 @@ func TestB37_FailOverKeepsTheAttemptID(t *testing.T) {
 // When no node responds, the user gets the attempt id with which to repeat the call.
 func TestReservePrintsItsAttemptIDIfClusterIsUnavailable(t *testing.T) {
 	t.Parallel()
-	noLeader := newFixedResponseNode(t, 503, unavailableBody)
-	got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", noLeader.URL)
-	if id := noLeader.receivedAttemptIDs(t)[0]; got.code != exitUnavailable || !strings.Contains(got.stderr, "--attempt-id "+id) {
+	noLeader := NewFixedResponseNode(t, 503, UnavailableBody)
+	got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", noLeader.URL)
+	if id := noLeader.ReceivedAttemptIDs(t)[0]; got.Code != ExitUnavailable || !strings.Contains(got.Stderr, "--attempt-id "+id) {
 		t.Errorf("reserve without a leader: %+v, want exit code 3 and the hint --attempt-id %s", got, id)
 	}
-	breaks := newFixedResponseNode(t, 0, "")
-	got = program.run(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL)
-	if id := breaks.receivedAttemptIDs(t)[0]; got.code != exitUnavailable ||
-		!strings.Contains(got.stderr, "may have been applied") || !strings.Contains(got.stderr, id) {
+	breaks := NewFixedResponseNode(t, 0, "")
+	got = program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL)
+	if id := breaks.ReceivedAttemptIDs(t)[0]; got.Code != ExitUnavailable ||
+		!strings.Contains(got.Stderr, "may have been applied") || !strings.Contains(got.Stderr, id) {
 		t.Errorf("reserve over a cut connection: %+v, want exit code 3, \"may have been applied\" and the id %s",
 			got, id)
 	}
 	// The first node cut the connection, so the outcome stays unknown although the second applied nothing.
-	got = program.run(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL+","+noLeader.URL)
-	if got.code != exitUnavailable || !strings.Contains(got.stderr, "may have been applied") {
+	got = program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL+","+noLeader.URL)
+	if got.Code != ExitUnavailable || !strings.Contains(got.Stderr, "may have been applied") {
 		t.Errorf("reserve cut off, then without a leader: %+v, want exit code 3 and \"may have been applied\"", got)
 	}
 }
@@ -60,12 +60,12 @@ func TestReservePrintsItsAttemptIDIfClusterIsUnavailable(t *testing.T) {
 // A deletion that waits in the leader's log is applied when full disks have space again.
 func TestAChangeWithoutADecisionSaysThatItMayStillBeApplied(t *testing.T) {
 	t.Parallel()
-	undecided := newFixedResponseNode(t, 503, strings.Replace(unavailableBody, `"applied":"no"`, `"applied":"unknown"`, 1))
-	refuses := newFixedResponseNode(t, 503, unavailableBody)
+	undecided := NewFixedResponseNode(t, 503, strings.Replace(UnavailableBody, `"applied":"no"`, `"applied":"unknown"`, 1))
+	refuses := NewFixedResponseNode(t, 503, UnavailableBody)
 	for _, command := range []string{"ns rm trial", "node drain n2", "upgrade finish", "upgrade hold --reason why"} {
-		for node, want := range map[*fixedResponseNode]bool{undecided: true, refuses: false} {
-			got := program.run(t, nil, "", append(strings.Fields(command), "--endpoints", node.URL)...)
-			if got.code != exitUnavailable || strings.Contains(got.stderr, "may still be") != want {
+		for node, want := range map[*FixedResponseNode]bool{undecided: true, refuses: false} {
+			got := program.Run(t, nil, "", append(strings.Fields(command), "--endpoints", node.URL)...)
+			if got.Code != ExitUnavailable || strings.Contains(got.Stderr, "may still be") != want {
 				t.Errorf("%s: %+v, want exit code 3, and that it may still be applied = %t", command, got, want)
 			}
 		}
@@ -75,13 +75,13 @@ func TestAChangeWithoutADecisionSaysThatItMayStillBeApplied(t *testing.T) {
 // A response that decides ends the round: no other node is asked.
 func TestConflictIsNotRetriedAtTheNextNode(t *testing.T) {
 	t.Parallel()
-	conflict := newFixedResponseNode(t, 422,
-		strings.NewReplacer("503", "422", "idempotency_unavailable", "idempotency_key_conflict").Replace(unavailableBody))
-	other := newFixedResponseNode(t, 201, reservedBody)
-	got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", conflict.URL+","+other.URL)
-	if got.code != exitConflict || len(other.receivedAttemptIDs(t)) != 0 {
+	conflict := NewFixedResponseNode(t, 422,
+		strings.NewReplacer("503", "422", "idempotency_unavailable", "idempotency_key_conflict").Replace(UnavailableBody))
+	other := NewFixedResponseNode(t, 201, ReservedBody)
+	got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", conflict.URL+","+other.URL)
+	if got.Code != ExitConflict || len(other.ReceivedAttemptIDs(t)) != 0 {
 		t.Errorf("reserve with a conflict: %+v, and the next node got %q; want exit code 5 and no second call",
-			got, other.receivedAttemptIDs(t))
+			got, other.ReceivedAttemptIDs(t))
 	}
 }
 
@@ -95,37 +95,37 @@ func TestInterruptedReservePrintsItsAttemptID(t *testing.T) {
 	}))
 	defer node.Close()
 	var stdout, stderr testio.Buffer
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
-	code := a.run(ctx, program, "reserve", "order-0001", "--attempt-id", "attempt-0123456789", "--endpoints", node.URL)
-	if code != exitInterrupted || !strings.Contains(stderr.String(), "--attempt-id attempt-0123456789") {
+	a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr}
+	code := a.Run(ctx, program, "reserve", "order-0001", "--attempt-id", "attempt-0123456789", "--endpoints", node.URL)
+	if code != ExitInterrupted || !strings.Contains(stderr.String(), "--attempt-id attempt-0123456789") {
 		t.Errorf("interrupted reserve: exit code %d with %q, want %d and the attempt id",
-			code, stderr.String(), exitInterrupted)
+			code, stderr.String(), ExitInterrupted)
 	}
 }
 
 func TestCommandsFailOnAResponseOfANonOncedServer(t *testing.T) {
 	t.Parallel()
-	other := newFixedResponseNode(t, 404, "<html>nothing here</html>")
-	got := program.run(t, nil, "", "key", "get", "order-0001", "--endpoints", other.URL)
-	if got.code != exitNotFound || !strings.Contains(got.stderr, "not from an onced node") {
+	other := NewFixedResponseNode(t, 404, "<html>nothing here</html>")
+	got := program.Run(t, nil, "", "key", "get", "order-0001", "--endpoints", other.URL)
+	if got.Code != ExitNotFound || !strings.Contains(got.Stderr, "not from an onced node") {
 		t.Errorf("key get after a web server's 404: %+v, want exit code 4 and \"not from an onced node\"", got)
 	}
-	hello := newFixedResponseNode(t, 200, "hello")
-	if got := program.run(t, nil, "", "node", "ls", "--endpoints", hello.URL); got.code != exitInternal {
+	hello := NewFixedResponseNode(t, 200, "hello")
+	if got := program.Run(t, nil, "", "node", "ls", "--endpoints", hello.URL); got.Code != ExitInternal {
 		t.Errorf("node ls after a web server's 200: %+v, want exit code 1", got)
 	}
 }
 
 func TestAnEmptyEndpointsFlagIsRefused(t *testing.T) {
 	t.Parallel()
-	a := &app{}
+	a := &App{}
 	root := rootCommand(a)
 	for _, name := range []string{"status", "exec"} {
 		cmd, _, _ := root.Find([]string{name})
 		if err := cmd.ParseFlags([]string{"--endpoints", ""}); err != nil {
 			t.Fatal(err)
 		}
-		if err := root.PersistentPreRunE(cmd, nil); exitCodeForError(err) != exitUsage {
+		if err := root.PersistentPreRunE(cmd, nil); ExitCodeForError(err) != ExitUsage {
 			t.Errorf("%s with an empty --endpoints: error = %v, want a usage error", name, err)
 		}
 	}

@@ -19,11 +19,11 @@ type clientWarningLogHandler struct {
 
 // newDeferredClientWarningLogger returns a logger with that handler, and a function that prints its first lines. Call
 // that at the end, because stderr may block, and must not hold up a renewal or a commit.
-func (a *app) newDeferredClientWarningLogger() (log *slog.Logger, report func()) {
+func (a *App) newDeferredClientWarningLogger() (log *slog.Logger, report func()) {
 	lines := make(chan string, 8)
 	return slog.New(clientWarningLogHandler{slog.DiscardHandler, lines}), func() {
 		for range len(lines) {
-			fmt.Fprintln(a.stderr, "onced:", <-lines)
+			fmt.Fprintln(a.Stderr, "onced:", <-lines)
 		}
 	}
 }

@@ -22,8 +22,8 @@ func TestExecWarnsOnceOfAnUnreadableTokenFile(t *testing.T) {
 		_, _ = io.WriteString(w, `{"status":401,"code":"unauthorized"}`)
 	}))
 	defer node.Close()
-	got := program.run(t, []string{"ONCED_ENDPOINTS=" + node.URL}, "", "exec", "--token-file", file, "--key", "order-0001", "--", "true")
-	if strings.Count(got.stderr, "previous API token stays in use: "+file) != 1 || got.code == exitOK {
+	got := program.Run(t, []string{"ONCED_ENDPOINTS=" + node.URL}, "", "exec", "--token-file", file, "--key", "order-0001", "--", "true")
+	if strings.Count(got.Stderr, "previous API token stays in use: "+file) != 1 || got.Code == ExitOK {
 		t.Errorf("exec whose API token file is removed: %+v, want a failure and one warning that names the file", got)
 	}
 }

@@ -18,76 +18,76 @@ import (
 	"github.com/onced/onced/internal/errcode"
 )
 
-const noClusterHint = "check that a cluster is running at --endpoints or ONCED_ENDPOINTS; to start one locally: onced dev"
+const NoClusterHint = "check that a cluster is running at --endpoints or ONCED_ENDPOINTS; to start one locally: onced dev"
 
-// errorHintSubject names the command, namespace and key of a call, for the hint after an error.
-type errorHintSubject struct {
-	verb      string // reserve, commit, ...
-	namespace string
-	key       string
-	attemptID string // for reserve; a repeated call must carry it
+// ErrorHintSubject names the command, namespace and key of a call, for the hint after an error.
+type ErrorHintSubject struct {
+	Verb      string // reserve, commit, ...
+	Namespace string
+	Key       string
+	AttemptID string // for reserve; a repeated call must carry it
 }
 
-// commandLineWithNamespace returns a command line for the namespace of the call.
-func (s errorHintSubject) commandLineWithNamespace(words string) string {
-	if s.namespace != "" && s.namespace != defaultNamespace {
-		words += " -n " + s.namespace
+// CommandLineWithNamespace returns a command line for the namespace of the call.
+func (s ErrorHintSubject) CommandLineWithNamespace(words string) string {
+	if s.Namespace != "" && s.Namespace != DefaultNamespace {
+		words += " -n " + s.Namespace
 	}
 	return "onced " + words
 }
 
-// commandLineForKey returns a command line about a key. A key that begins with a dash would be
+// CommandLineForKey returns a command line about a key. A key that begins with a dash would be
 // taken for a flag, so it comes last, after "--".
-func (s errorHintSubject) commandLineForKey(verb, key string, flags ...string) string {
+func (s ErrorHintSubject) CommandLineForKey(verb, key string, flags ...string) string {
 	words := verb + " " + key
 	if strings.HasPrefix(key, "-") {
 		words, flags = verb, append(flags, "--", key)
 	}
-	return strings.Join(append([]string{s.commandLineWithNamespace(words)}, flags...), " ")
+	return strings.Join(append([]string{s.CommandLineWithNamespace(words)}, flags...), " ")
 }
 
-// explainCallError converts an error of apiClient.do into the error that ends the command: the
+// ExplainCallError converts an error of APIClient.do into the error that ends the command: the
 // problem in words, its exit code, and what to type next. With -o json it also prints
 // the problem's body on stdout, for programs.
-func (a *app) explainCallError(err error, subject errorHintSubject, out outputFormat) error {
-	if exitErr := asExitError(err); exitErr != nil {
+func (a *App) ExplainCallError(err error, subject ErrorHintSubject, out OutputFormat) error {
+	if exitErr := AsExitError(err); exitErr != nil {
 		if notFromNode, ok := errors.AsType[*apicall.NotFromNodeError](err); ok && notFromNode.Sent {
-			exitErr.hint = cmp.Or(a.retryHint(subject, true), exitErr.hint)
+			exitErr.Hint = cmp.Or(a.retryHint(subject, true), exitErr.Hint)
 		}
 		return exitErr
 	}
 	if errors.Is(err, context.Canceled) {
-		return &exitError{exitInterrupted, "interrupted", a.retryHint(subject, true)}
+		return &ExitError{ExitInterrupted, "interrupted", a.retryHint(subject, true)}
 	}
 
 	if noResponse, ok := errors.AsType[*apicall.NoResponseError](err); ok {
-		hint := cmp.Or(connectionErrorHint(noResponse.Err), noClusterHint)
+		hint := cmp.Or(ConnectionErrorHint(noResponse.Err), NoClusterHint)
 		if noResponse.Sent {
 			hint = a.retryHint(subject, true)
 		}
 		if errors.Is(noResponse.Err, client.ErrWrongCluster) {
-			return &exitError{exitUnavailable, noResponse.Err.Error(), hint}
+			return &ExitError{ExitUnavailable, noResponse.Err.Error(), hint}
 		}
-		return &exitError{exitUnavailable, fmt.Sprintf("no node responded: %v", noResponse.Err), hint}
+		return &ExitError{ExitUnavailable, fmt.Sprintf("no node responded: %v", noResponse.Err), hint}
 	}
 
 	refusal, ok := errors.AsType[*apicall.Refusal](err)
 	if !ok {
-		return &exitError{exitInternal, err.Error(), ""}
+		return &ExitError{ExitInternal, err.Error(), ""}
 	}
-	if out.json && len(refusal.Body) > 0 {
-		fmt.Fprintf(a.stdout, "%s\n", bytes.TrimRight(refusal.Body, "\r\n"))
+	if out.JSON && len(refusal.Body) > 0 {
+		fmt.Fprintf(a.Stdout, "%s\n", bytes.TrimRight(refusal.Body, "\r\n"))
 	}
-	return &exitError{
-		exitCodeForProblem(refusal.Problem.Code, refusal.Status),
+	return &ExitError{
+		ExitCodeForProblem(refusal.Problem.Code, refusal.Status),
 		fmt.Sprintf("%s (%s)", refusal.Problem.Detail, refusal.Problem.Code),
-		a.hintForErrorCode(refusal, subject),
+		a.HintForErrorCode(refusal, subject),
 	}
 }
 
-// connectionErrorHint returns the remedy if err shows that the fault lies between the command and
+// ConnectionErrorHint returns the remedy if err shows that the fault lies between the command and
 // the cluster, and "" if the cluster itself may be down.
-func connectionErrorHint(err error) string {
+func ConnectionErrorHint(err error) string {
 	switch {
 	case errors.Is(err, client.ErrWrongCluster):
 		return "check --endpoints and ONCED_ENDPOINTS, then --lineage and ONCED_LINEAGE"
@@ -123,40 +123,40 @@ var commandThatShowsEffectOf = map[string]string{
 
 // retryHint says how to repeat a call without running anything twice. unknown means that the
 // call may have been applied.
-func (a *app) retryHint(subject errorHintSubject, unknown bool) string {
+func (a *App) retryHint(subject ErrorHintSubject, unknown bool) string {
 	switch {
-	case subject.verb == "reserve" && unknown:
-		return "the call may have been applied: retry with the same --attempt-id " + subject.attemptID
-	case subject.verb == "reserve":
-		return "retry, preferably with the same --attempt-id " + subject.attemptID
-	case subject.verb == "node remove" || subject.verb == "node add":
+	case subject.Verb == "reserve" && unknown:
+		return "the call may have been applied: retry with the same --attempt-id " + subject.AttemptID
+	case subject.Verb == "reserve":
+		return "retry, preferably with the same --attempt-id " + subject.AttemptID
+	case subject.Verb == "node remove" || subject.Verb == "node add":
 		return "members change only with a majority: see onced status; if a majority is lost for good, see: onced recover --help"
-	case unknown && commandThatShowsEffectOf[subject.verb] != "":
-		return "the change may have been applied, or may still be once the cluster recovers: see onced " + commandThatShowsEffectOf[subject.verb]
-	case subject.verb == "ns forget":
+	case unknown && commandThatShowsEffectOf[subject.Verb] != "":
+		return "the change may have been applied, or may still be once the cluster recovers: see onced " + commandThatShowsEffectOf[subject.Verb]
+	case subject.Verb == "ns forget":
 		return "run the same command again: it goes on with the keys that are left"
-	case subject.verb == "ns set":
-		return "check the current policy, and set it again if needed: onced ns get " + subject.namespace
-	case subject.verb == "commit" || subject.verb == "fail" || subject.verb == "release" ||
-		subject.verb == "doubt" || subject.verb == "extend" || subject.verb == "resolve":
+	case subject.Verb == "ns set":
+		return "check the current policy, and set it again if needed: onced ns get " + subject.Namespace
+	case subject.Verb == "commit" || subject.Verb == "fail" || subject.Verb == "release" ||
+		subject.Verb == "doubt" || subject.Verb == "extend" || subject.Verb == "resolve":
 		return "retry the same command: it is idempotent with the same --token"
 	}
-	if strings.HasPrefix(subject.verb, "token ") {
+	if strings.HasPrefix(subject.Verb, "token ") {
 		return "check the current API tokens: onced token ls"
 	}
-	if subject.verb == "cancel" || subject.verb == "sweep" || subject.verb == "settle" ||
-		subject.verb == "redact" || subject.verb == "ns hold" || subject.verb == "ns open" {
+	if subject.Verb == "cancel" || subject.Verb == "sweep" || subject.Verb == "settle" ||
+		subject.Verb == "redact" || subject.Verb == "ns hold" || subject.Verb == "ns open" {
 		return "retry the same command: it is idempotent"
 	}
 	return ""
 }
 
-func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) string {
-	inspectHint := "inspect the key: " + subject.commandLineForKey("key get", subject.key)
+func (a *App) HintForErrorCode(p *apicall.Refusal, subject ErrorHintSubject) string {
+	inspectHint := "inspect the key: " + subject.CommandLineForKey("key get", subject.Key)
 	if p.Problem.Code == idem.CodeUncertain && strings.Contains(p.Problem.Detail, "allAttempts") &&
-		(subject.verb == "fail" || subject.verb == "resolve") {
+		(subject.Verb == "fail" || subject.Verb == "resolve") {
 		hint := "if the receiver confirms this for the effect id, add --all-attempts; " + inspectHint
-		if subject.verb == "fail" {
+		if subject.Verb == "fail" {
 			hint += "\n  not for a declined card, because no other card could follow: " +
 				"use onced doubt, and then onced resolve --verdict not_applied --unbound"
 		}
@@ -170,7 +170,7 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 		if strings.Contains(p.Problem.Detail, "creation time is ahead") {
 			return "compare the clocks with a trusted source, and see: onced status"
 		}
-		if subject.verb == "get" {
+		if subject.Verb == "get" {
 			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; " +
 				"for a key that a client sent to a gateway: onced key get --sent KEY; " +
 				"for an order number: onced key ls --search TEXT"
@@ -179,7 +179,7 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 	case idem.CodeKeyConflict:
 		return "use another key only for other work, not to pay the same order with another card; " + inspectHint +
 			"\n  if it is released, and the receiver confirms that nothing ran, an operator can allow another request: " +
-			subject.commandLineForKey("resolve", subject.key,
+			subject.CommandLineForKey("resolve", subject.Key,
 				"--token TOKEN --verdict not_applied --all-attempts --unbound --reason WHY --actor YOU")
 	case idem.CodeKeyExpired:
 		if p.Problem.Verdict != "" {
@@ -187,11 +187,11 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 		}
 		return inspectHint
 	case idem.CodeInFlight:
-		switch subject.verb {
+		switch subject.Verb {
 		case "reserve":
-			return fmt.Sprintf("to wait for its outcome, retry with --wait 30s --attempt-id %s", subject.attemptID)
+			return fmt.Sprintf("to wait for its outcome, retry with --wait 30s --attempt-id %s", subject.AttemptID)
 		case "resolve":
-			hint := "see when its lease expires: " + subject.commandLineForKey("key get", subject.key)
+			hint := "see when its lease expires: " + subject.CommandLineForKey("key get", subject.Key)
 			if !strings.Contains(p.Problem.Detail, "the holder has stopped") {
 				hint += "\n  a holder that hangs renews its lease for ever: " +
 					"if the key has been held far longer than the work takes, " +
@@ -201,48 +201,48 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 		}
 		return inspectHint
 	case idem.CodeUncertain:
-		if subject.verb == "cancel" || subject.verb == "reserve" {
+		if subject.Verb == "cancel" || subject.Verb == "reserve" {
 			return "the work may have run: check, then resolve the key: " +
-				subject.commandLineForKey("resolve", subject.key,
+				subject.CommandLineForKey("resolve", subject.Key,
 					"--token TOKEN --verdict committed|failed|not_applied --reason WHY --actor YOU") +
 				"\n  " + inspectHint
 		}
 		return inspectHint
 	case idem.CodeHeld:
-		return "see since when and why: onced ns get " + subject.namespace + "; what to do: onced explain held"
+		return "see since when and why: onced ns get " + subject.Namespace + "; what to do: onced explain held"
 	case idem.CodeNamespaceNotHeld:
-		return "hold it first: onced ns hold " + subject.namespace + " --reason WHY"
+		return "hold it first: onced ns hold " + subject.Namespace + " --reason WHY"
 	case idem.CodeNamespaceRetired:
 		return "a deleted namespace's name cannot be reused, and in another namespace its keys run again: " +
 			"use the cluster that it has moved to, or restore it (docs/repair/restore.md); choose another name only for new work"
 	case idem.CodeNamespaceNotEmpty:
 		return "let its records expire (kept keys never do), or delete them and their outcomes with it: " +
-			"onced ns rm " + subject.namespace + " --force"
+			"onced ns rm " + subject.Namespace + " --force"
 	case idem.CodeAttemptSpent:
 		return "this attempt held the key before and lost it: omit --attempt-id to start a new attempt"
 	case idem.CodeOtherCredentials:
 		return "send the credentials that the key was first used with, or check what the first request did"
 	case idem.CodeCallerChanged:
-		return "see the namespace's current caller rule: onced ns get " + subject.namespace
+		return "see the namespace's current caller rule: onced ns get " + subject.Namespace
 	case idem.CodeStaleVersion:
-		if subject.verb == "ns set" {
+		if subject.Verb == "ns set" {
 			return "the policy was changed concurrently: review it, then set it again: " +
-				"onced ns get " + subject.namespace
+				"onced ns get " + subject.Namespace
 		}
 		return inspectHint
 	case idem.CodeStaleToken, idem.CodeAlreadySettled, idem.CodeDuplicate, idem.CodeCancelled:
 		return inspectHint
 	case idem.CodeNotFound:
-		if subject.verb == "get --sent" {
-			return "does the namespace have a caller rule (onced ns get " + cmp.Or(subject.namespace, "NAME") + ")? " +
+		if subject.Verb == "get --sent" {
+			return "does the namespace have a caller rule (onced ns get " + cmp.Or(subject.Namespace, "NAME") + ")? " +
 				"Then name the caller: --caller-id ID; an uncertain key needs none: onced key get --search KEY"
 		}
-		if subject.verb == "resolve" || subject.verb == "get" || subject.verb == "redact" {
-			return "list the keys: " + subject.commandLineWithNamespace("key ls") +
+		if subject.Verb == "resolve" || subject.Verb == "get" || subject.Verb == "redact" {
+			return "list the keys: " + subject.CommandLineWithNamespace("key ls") +
 				"; for a key that a client sent to a gateway: onced key get --sent KEY; " +
 				"for a part of a key, a path or a request id: onced key ls --search TEXT"
 		}
-		return "reserve it first: " + subject.commandLineForKey("reserve", subject.key)
+		return "reserve it first: " + subject.CommandLineForKey("reserve", subject.Key)
 	case idem.CodeUnauthorized:
 		return "set ONCED_TOKEN or --token-file to an API token of this cluster; " +
 			"an admin creates one with: onced token add NAME --role ROLE -n NAMESPACES"
@@ -256,7 +256,7 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 		return "bring back the nodes that are unreachable or drained (onced node ls), " +
 			"or remove one that is permanently lost: onced node remove NODE"
 	case idem.CodeNodeNotFound, idem.CodeNodeConflict:
-		if subject.verb == "encryption" {
+		if subject.Verb == "encryption" {
 			return "see which keys the nodes have: onced encryption status"
 		}
 		return "see: onced node ls"
@@ -265,37 +265,37 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 	case idem.CodeCredentialConflict:
 		return "see: onced token ls"
 	case idem.CodeNamespaceNotFound:
-		if subject.verb == "ns forget" {
+		if subject.Verb == "ns forget" {
 			return "check the name: onced ns ls"
 		}
-		if subject.namespace == "" {
+		if subject.Namespace == "" {
 			return "check the names: onced ns ls; create a namespace with: onced ns set NAME"
 		}
-		return "check the name: onced ns ls; create the namespace with: onced ns set " + subject.namespace
+		return "check the name: onced ns ls; create the namespace with: onced ns set " + subject.Namespace
 	}
 
 	if p.Problem.Code == idem.CodeQuotaExceeded {
 		return "the namespace is full: onced sweep, or raise its quota: " +
-			"onced ns set " + subject.namespace + " --max-records N"
+			"onced ns set " + subject.Namespace + " --max-records N"
 	}
 	if p.Problem.Code == idem.CodeInvalidRequest || p.Status == http.StatusInternalServerError {
 		return ""
 	}
-	if _, known := findErrorCode(string(p.Problem.Code)); known {
+	if _, known := FindErrorCode(string(p.Problem.Code)); known {
 		return "see: onced explain " + string(p.Problem.Code)
 	}
 	return ""
 }
 
-// hasErrorCode reports whether a node has refused a call with this code.
-func hasErrorCode(err error, code idem.Code) bool {
+// HasErrorCode reports whether a node has refused a call with this code.
+func HasErrorCode(err error, code idem.Code) bool {
 	refusal, ok := errors.AsType[*apicall.Refusal](err)
 	return ok && refusal.Problem.Code == code
 }
 
-// findErrorCode finds the explanation of a code. Case does not matter, and the prefix
+// FindErrorCode finds the explanation of a code. Case does not matter, and the prefix
 // "idempotency_" may be missing.
-func findErrorCode(s string) (*errcode.Entry, bool) {
+func FindErrorCode(s string) (*errcode.Entry, bool) {
 	s = strings.ToLower(strings.ReplaceAll(strings.TrimSpace(s), "-", "_"))
 	for _, e := range errcode.All {
 		if string(e.Code) == s || strings.TrimPrefix(string(e.Code), "idempotency_") == s {

@@ -13,10 +13,10 @@ func TestAKeyFromTheFutureGetsAHintAboutClocks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	endpoints, _ := program.startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
+	endpoints, _ := program.StartDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(FreePortBlock(t, 1)))
 	ms := time.Now().Add(48 * time.Hour).UnixMilli()
 	key := fmt.Sprintf("%08x-%04x-7000-8000-000000000001", ms>>16, ms&0xffff)
 
-	program.run(t, nil, "", "reserve", key, "--endpoints", endpoints[0]).
-		assertExitAndOutput(t, exitUsage, "log time is behind", "compare the clocks with a trusted source")
+	program.Run(t, nil, "", "reserve", key, "--endpoints", endpoints[0]).
+		AssertExitAndOutput(t, ExitUsage, "log time is behind", "compare the clocks with a trusted source")
 }

@@ -16,15 +16,15 @@ import (
 // accepts, so that the user sees the API's own error.
 const maxArgumentBytes = 4 << 20
 
-// readJSONArgument reads the JSON value of a flag: the text itself, @FILE, or - for
+// ReadJSONArgument reads the JSON value of a flag: the text itself, @FILE, or - for
 // standard input. It returns the text unchanged, with the same digits, member order and
 // escapes.
-func (a *app) readJSONArgument(flag, value string) (jsontext.Value, error) {
+func (a *App) ReadJSONArgument(flag, value string) (jsontext.Value, error) {
 	text := []byte(value)
 	var err error
 	switch {
 	case value == "-":
-		text, err = io.ReadAll(io.LimitReader(a.stdin, maxArgumentBytes))
+		text, err = io.ReadAll(io.LimitReader(a.Stdin, maxArgumentBytes))
 	case strings.HasPrefix(value, "@"):
 		var f *os.File
 		if f, err = os.Open(value[1:]); err == nil {
@@ -36,14 +36,14 @@ func (a *app) readJSONArgument(flag, value string) (jsontext.Value, error) {
 		text, err = textfile.Decode(text)
 	}
 	if err != nil {
-		return nil, usageErrorf("%s: %v", flag, err)
+		return nil, UsageErrorf("%s: %v", flag, err)
 	}
 
 	v := jsontext.Value(text)
 	if !v.IsValid() {
 		var any any
-		return nil, &exitError{
-			exitUsage,
+		return nil, &ExitError{
+			ExitUsage,
 			fmt.Sprintf("%s is not JSON: %v", flag, json.Unmarshal(text, &any)),
 			"put JSON in single quotes, text in double quotes within: " + flag + ` '{"amount":10}'  or  ` + flag + ` '"text"'`,
 		}
@@ -51,21 +51,21 @@ func (a *app) readJSONArgument(flag, value string) (jsontext.Value, error) {
 	return v, nil
 }
 
-// marshalBody returns the JSON body of a call.
-func marshalBody(body any) ([]byte, error) {
+// MarshalBody returns the JSON body of a call.
+func MarshalBody(body any) ([]byte, error) {
 	b, err := json.Marshal(body, jsontext.PreserveRawStrings(true))
 	if err != nil {
-		return nil, &exitError{exitInternal, err.Error(), ""}
+		return nil, &ExitError{ExitInternal, err.Error(), ""}
 	}
 	return b, nil
 }
 
-// unmarshalResponse parses a 2xx response. It ignores members that this binary does not
+// UnmarshalResponse parses a 2xx response. It ignores members that this binary does not
 // know, because the node may be newer.
-func unmarshalResponse(r *apicall.Response, to any) error {
+func UnmarshalResponse(r *apicall.Response, to any) error {
 	if err := json.Unmarshal(r.Body, to, jsontext.AllowDuplicateNames(false)); err != nil {
-		return &exitError{
-			exitInternal,
+		return &ExitError{
+			ExitInternal,
 			fmt.Sprintf("cannot parse the node's response: %v", err),
 			"check --endpoints and ONCED_ENDPOINTS",
 		}

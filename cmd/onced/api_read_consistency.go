@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,77 +20,77 @@ import (
 // node knows. An election takes about a second.
 const strongReadTimeout = 2 * time.Second
 
-// readerWithConsistencyFlag sends the GET requests of a command with the consistency that --consistency asks for.
-type readerWithConsistencyFlag struct {
-	consistency   string           // "": strong, but local for users when there is no leader
+// ReaderWithConsistencyFlag sends the GET requests of a command with the consistency that --consistency asks for.
+type ReaderWithConsistencyFlag struct {
+	Consistency   string           // "": strong, but local for users when there is no leader
 	warnedOfStale bool             // the user was warned that the responses may be old
-	noLeaderErr   *apicall.Refusal // why the responses are local, if the user did not ask for that
+	NoLeaderErr   *apicall.Refusal // why the responses are local, if the user did not ask for that
 }
 
-func (r *readerWithConsistencyFlag) addFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&r.consistency, "consistency", "",
+func (r *ReaderWithConsistencyFlag) AddFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&r.Consistency, "consistency", "",
 		"strong, or local for one node's possibly stale view "+
 			"(default strong; text output falls back to local if there is no leader)")
 	_ = cmd.RegisterFlagCompletionFunc("consistency",
 		cobra.FixedCompletions([]string{"strong", "local"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// get returns the response to a GET request. If there is no leader, a user gets what one
+// Get returns the response to a GET request. If there is no leader, a user gets what one
 // node knows, with a note that it may be old. A program (-o json) gets an error,
 // because it might take an old response for a current one.
-func (r *readerWithConsistencyFlag) get(
-	ctx context.Context, a *app, client *apiClient, path string, query url.Values,
+func (r *ReaderWithConsistencyFlag) Get(
+	ctx context.Context, a *App, client *APIClient, path string, query url.Values,
 ) (*apicall.Response, error) {
-	switch r.consistency {
+	switch r.Consistency {
 	case "strong":
-		return client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
+		return client.Do(ctx, a, "GET", WithQuery(path, query), nil, 0)
 	case "local":
 		return r.getLocal(ctx, a, client, path, query)
 	case "":
 	default:
-		return nil, usageErrorf("--consistency %s: use strong or local", quote(r.consistency))
+		return nil, UsageErrorf("--consistency %s: use strong or local", strconv.Quote(r.Consistency))
 	}
 
-	if client.out.json {
-		return client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
+	if client.Out.JSON {
+		return client.Do(ctx, a, "GET", WithQuery(path, query), nil, 0)
 	}
 
-	if r.noLeaderErr == nil {
+	if r.NoLeaderErr == nil {
 		quick := *client
-		quick.timeout = min(client.timeout, timeouts.Of(strongReadTimeout))
-		response, err := quick.do(ctx, a, "GET", withQuery(path, query), nil, 0)
+		quick.Timeout = min(client.Timeout, timeouts.Of(strongReadTimeout))
+		response, err := quick.Do(ctx, a, "GET", WithQuery(path, query), nil, 0)
 		problem, refused := errors.AsType[*apicall.Refusal](err)
 		if !refused || problem.Problem.Code != idem.CodeUnavailable {
 			return response, err
 		}
-		r.noLeaderErr = problem
+		r.NoLeaderErr = problem
 	}
 
 	response, err := r.getLocal(ctx, a, client, path, query)
 	if err != nil {
-		return nil, r.noLeaderErr // one node's "not found" proves nothing
+		return nil, r.NoLeaderErr // one node's "not found" proves nothing
 	}
 	return response, nil
 }
 
 // getLocal returns what one node knows. For users it also prints, once, that this may be
 // old.
-func (r *readerWithConsistencyFlag) getLocal(
-	ctx context.Context, a *app, client *apiClient, path string, query url.Values,
+func (r *ReaderWithConsistencyFlag) getLocal(
+	ctx context.Context, a *App, client *APIClient, path string, query url.Values,
 ) (*apicall.Response, error) {
 	query = maps.Clone(query)
 	if query == nil {
 		query = url.Values{}
 	}
 	query.Set("consistency", "local")
-	response, err := client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
-	if err == nil && !r.warnedOfStale && !client.out.json {
+	response, err := client.Do(ctx, a, "GET", WithQuery(path, query), nil, 0)
+	if err == nil && !r.warnedOfStale && !client.Out.JSON {
 		r.warnedOfStale = true
 		why := ""
-		if r.noLeaderErr != nil {
+		if r.NoLeaderErr != nil {
 			why = "no leader responds, and "
 		}
-		fmt.Fprintf(a.stderr, "MAY BE OLD: %sthis is what one node knows\n\n", why)
+		fmt.Fprintf(a.Stderr, "MAY BE OLD: %sthis is what one node knows\n\n", why)
 	}
 	return response, err
 }

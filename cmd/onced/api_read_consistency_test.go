@@ -15,16 +15,16 @@ func newLeaderlessNode(t *testing.T) *httptest.Server {
 		switch {
 		case r.URL.Query().Get("consistency") != "local":
 			w.WriteHeader(http.StatusServiceUnavailable)
-			_, _ = io.WriteString(w, unavailableBody)
+			_, _ = io.WriteString(w, UnavailableBody)
 		case r.URL.Path == "/v1/namespaces/payments/records/order-0001":
-			_, _ = io.WriteString(w, uncertainBody)
+			_, _ = io.WriteString(w, UncertainBody)
 		case r.URL.Path == "/v1/find":
 			_, _ = io.WriteString(w, `{"records":[]}`)
 		case strings.HasSuffix(r.URL.Path, "/records"):
-			_, _ = io.WriteString(w, `{"records":[`+uncertainBody+`]}`)
+			_, _ = io.WriteString(w, `{"records":[`+UncertainBody+`]}`)
 		default:
 			w.WriteHeader(http.StatusNotFound)
-			_, _ = io.WriteString(w, strings.NewReplacer("503", "404", "idempotency_unavailable", "idempotency_not_found").Replace(unavailableBody))
+			_, _ = io.WriteString(w, strings.NewReplacer("503", "404", "idempotency_unavailable", "idempotency_not_found").Replace(UnavailableBody))
 		}
 	}))
 	t.Cleanup(s.Close)
@@ -38,23 +38,23 @@ func TestOnlyTextReadsFallBackToLocalWithoutALeader(t *testing.T) {
 	node := newLeaderlessNode(t)
 	get := []string{"key", "get", "order-0001", "-n", "payments", "--endpoints", node.URL}
 	for _, args := range [][]string{get, append(get, "--consistency", "local"), {"key", "ls", "-n", "payments", "--endpoints", node.URL}} {
-		got := program.run(t, nil, "", args...)
-		if got.code != exitOK || !strings.Contains(got.stdout, "uncertain for 12 min") || strings.Count(got.stderr, "MAY BE OLD") != 1 {
+		got := program.Run(t, nil, "", args...)
+		if got.Code != ExitOK || !strings.Contains(got.Stdout, "uncertain for 12 min") || strings.Count(got.Stderr, "MAY BE OLD") != 1 {
 			t.Errorf("%v without a leader: %+v, want exit code 0, the local record and one warning MAY BE OLD",
 				args, got)
 		}
 	}
 	for _, more := range []string{"-o=json", "--consistency=strong"} {
-		if got := program.run(t, nil, "", append(get, more)...); got.code != exitUnavailable {
+		if got := program.Run(t, nil, "", append(get, more)...); got.Code != ExitUnavailable {
 			t.Errorf("key get %s without a leader: %+v, want exit code 3", more, got)
 		}
 	}
-	if got := program.run(t, nil, "", append(get, "-o=json", "--consistency=local")...); got.code != exitOK || got.stdout != uncertainBody+"\n" {
+	if got := program.Run(t, nil, "", append(get, "-o=json", "--consistency=local")...); got.Code != ExitOK || got.Stdout != UncertainBody+"\n" {
 		t.Errorf("local key get as JSON without a leader: %+v, want exit code 0 and the node's response", got)
 	}
 	// That this node has not heard of a key does not mean that nobody has run it.
 	for _, where := range []string{"-n=payments", "-n="} {
-		if got := program.run(t, nil, "", "key", "get", "order-0002", where, "--endpoints", node.URL); got.code != exitUnavailable {
+		if got := program.Run(t, nil, "", "key", "get", "order-0002", where, "--endpoints", node.URL); got.Code != ExitUnavailable {
 			t.Errorf("key get of a key that a node without a leader lacks: %+v, want exit code 3", got)
 		}
 	}

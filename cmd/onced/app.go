@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -16,26 +17,26 @@ import (
 	"github.com/onced/onced/internal/cmdline"
 )
 
-// app has the input, output and environment of a command, so that tests can supply their own.
+// App has the input, output and environment of a command, so that tests can supply their own.
 // Each command line gets its own copy, as does each refresh of --watch. A command returns its error,
 // and reportError prints it and chooses the exit code.
-type app struct {
-	stdin   io.Reader
-	stdout  io.Writer
-	stderr  io.Writer
-	environ []string // KEY=VALUE, as os.Environ returns it
-	args    []string // the command line, without the program
+type App struct {
+	Stdin   io.Reader
+	Stdout  io.Writer
+	Stderr  io.Writer
+	Environ []string // KEY=VALUE, as os.Environ returns it
+	Args    []string // the command line, without the program
 
 	logQueue *logqueue.Queue // behind stderr in a node or a gateway; otherwise nil
 
-	observed        *apicall.ObservedCluster // from the responses to this command
-	portWaitTimeout time.Duration            // how long to wait for a port that is in use
-	lostOutputHint  string                   // printed if the output is lost: what the command holds now, and what to do with it
+	Observed        *apicall.ObservedCluster // from the responses to this command
+	PortWaitTimeout time.Duration            // how long to wait for a port that is in use
+	LostOutputHint  string                   // printed if the output is lost: what the command holds now, and what to do with it
 }
 
-// getenv returns the value of an environment variable, or "" if it is not set.
-func (a *app) getenv(name string) string {
-	for _, kv := range a.environ {
+// Getenv returns the value of an environment variable, or "" if it is not set.
+func (a *App) Getenv(name string) string {
+	for _, kv := range a.Environ {
 		if k, v, ok := strings.Cut(kv, "="); ok && k == name {
 			return v
 		}
@@ -43,20 +44,20 @@ func (a *app) getenv(name string) string {
 	return ""
 }
 
-// run executes one command line in the tree that rootCommand builds, and returns the exit code of the process.
-func (a *app) run(ctx context.Context, rootCommand func(*app) *cobra.Command, args ...string) int {
-	out := &errorTrackingStdout{w: newTerminalEscapingWriter(a.stdout)}
+// Run executes one command line in the tree that rootCommand builds, and returns the exit code of the process.
+func (a *App) Run(ctx context.Context, rootCommand func(*App) *cobra.Command, args ...string) int {
+	out := &ErrorTrackingStdout{w: newTerminalEscapingWriter(a.Stdout)}
 	mine := *a
-	mine.args = args
-	mine.stdout, mine.stderr, mine.observed = out, newTerminalEscapingWriter(a.stderr), &apicall.ObservedCluster{}
+	mine.Args = args
+	mine.Stdout, mine.Stderr, mine.Observed = out, newTerminalEscapingWriter(a.Stderr), &apicall.ObservedCluster{}
 	root := rootCommand(&mine)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if lost := out.firstWriteError(); lost != nil && (err == nil || errors.Is(err, lost)) && !printsOnlyProgress(cmd) {
-		err = outputWriteError(lost, mine.lostOutputHint)
+		err = OutputWriteError(lost, mine.LostOutputHint)
 	}
 	if err == nil {
-		return exitOK
+		return ExitOK
 	}
 	return mine.reportError(cmd, err)
 }
@@ -66,15 +67,15 @@ func printsOnlyProgress(cmd *cobra.Command) bool {
 	return slices.Contains([]string{"onced dev", "onced server", "onced gateway", "onced install"}, cmd.CommandPath())
 }
 
-// newRoot returns the command onced with these commands below it, and with the checks that run before each of them.
-func (a *app) newRoot(commands ...*cobra.Command) *cobra.Command {
+// NewRoot returns the command onced with these commands below it, and with the checks that run before each of them.
+func (a *App) NewRoot(commands ...*cobra.Command) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "onced",
 		Version:       build.Read().String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs,
-		RunE:          showHelpOrRejectSubcommand,
+		RunE:          ShowHelpOrRejectSubcommand,
 
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			if err := a.warnOfOrRefuseRepeatedFlags(cmd); err != nil {
@@ -88,9 +89,9 @@ func (a *app) newRoot(commands ...*cobra.Command) *cobra.Command {
 	}
 
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
-	root.SetIn(a.stdin)
-	root.SetOut(a.stdout)
-	root.SetErr(a.stderr)
+	root.SetIn(a.Stdin)
+	root.SetOut(a.Stdout)
+	root.SetErr(a.Stderr)
 	root.SuggestionsMinimumDistance = 2
 
 	root.AddCommand(commands...)
@@ -98,11 +99,11 @@ func (a *app) newRoot(commands ...*cobra.Command) *cobra.Command {
 	return root
 }
 
-// showHelpOrRejectSubcommand runs a command that does nothing but hold subcommands. Without arguments it
+// ShowHelpOrRejectSubcommand runs a command that does nothing but hold subcommands. Without arguments it
 // prints the help. Otherwise it returns an error, which names a similar subcommand if
 // there is one. (cobra itself prints the help and exits with 0 if a subcommand is
 // misspelt.)
-func showHelpOrRejectSubcommand(cmd *cobra.Command, args []string) error {
+func ShowHelpOrRejectSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
 	}
@@ -112,12 +113,12 @@ func showHelpOrRejectSubcommand(cmd *cobra.Command, args []string) error {
 			known = append(append(known, c.Name()), c.Aliases...)
 		}
 	}
-	msg := "unknown command " + quote(args[0]) + " for " + quote(cmd.CommandPath())
-	if near := suggestSpelling(args[0], known); near != "" {
-		return &exitError{exitUsage, msg, "did you mean: " + cmd.CommandPath() + " " + near}
+	msg := "unknown command " + strconv.Quote(args[0]) + " for " + strconv.Quote(cmd.CommandPath())
+	if near := SuggestSpelling(args[0], known); near != "" {
+		return &ExitError{ExitUsage, msg, "did you mean: " + cmd.CommandPath() + " " + near}
 	}
-	return usageErrorf("%s", msg)
+	return UsageErrorf("%s", msg)
 }
 
-// buildVersion returns the version of this program, as nodes announce it.
-func buildVersion() string { return build.Read().Version }
+// BuildVersion returns the version of this program, as nodes announce it.
+func BuildVersion() string { return build.Read().Version }

@@ -20,14 +20,14 @@ import (
 )
 
 type auditFlags struct {
-	client              apiClient
+	client              APIClient
 	filter              auditFilter
 	since, cursorFile   string
 	limit               int
 	all, newest, follow bool
 }
 
-func (a *app) auditCommand() *cobra.Command {
+func (a *App) auditCommand() *cobra.Command {
 	var f auditFlags
 	cmd := &cobra.Command{
 		Use:   "audit",
@@ -91,7 +91,7 @@ settle is what onced import does. See docs/security/audit.md.`,
 	flags.StringVar(&f.cursorFile, "cursor-file", "",
 		"export all entries after the position in this file, and keep the position there; "+
 			"it is created if it is missing")
-	f.client.addFlags(cmd)
+	f.client.AddFlags(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("action", cobra.FixedCompletions(auditActions, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
@@ -101,21 +101,21 @@ func (f *auditFlags) validate(cmd *cobra.Command) (err error) {
 	given := cmd.Flags().Changed
 	switch {
 	case f.limit < 1:
-		return usageErrorf("--limit %d: use 1 or more, or --all", f.limit)
+		return UsageErrorf("--limit %d: use 1 or more, or --all", f.limit)
 	case f.all && given("limit"):
-		return usageErrorf("--all and --limit cannot be used together")
+		return UsageErrorf("--all and --limit cannot be used together")
 	case f.newest && f.follow:
-		return usageErrorf("--newest and --follow cannot be used together")
+		return UsageErrorf("--newest and --follow cannot be used together")
 	case given("cursor-file") && f.cursorFile == "":
-		return usageErrorf("--cursor-file is empty: name a file, such as audit.cursor")
+		return UsageErrorf("--cursor-file is empty: name a file, such as audit.cursor")
 	case given("cursor-file") && (f.newest || given("limit")):
-		return usageErrorf("--cursor-file exports all entries, oldest first: it cannot be used with --limit or --newest")
+		return UsageErrorf("--cursor-file exports all entries, oldest first: it cannot be used with --limit or --newest")
 	}
 	if f.all {
 		f.limit = math.MaxInt
 	}
 	if given("since") {
-		if f.filter.since, err = parsePastTime("--since", f.since, time.Now()); err != nil {
+		if f.filter.since, err = ParsePastTime("--since", f.since, time.Now()); err != nil {
 			return err
 		}
 	}
@@ -151,24 +151,24 @@ func (e *auditEntry) UnmarshalJSON(b []byte) error {
 
 // auditReader reads and prints the audit trail.
 type auditReader struct {
-	app    *app
-	client *apiClient
+	app    *App
+	client *APIClient
 	filter auditFilter
 }
 
 // getJSON asks the cluster for path, and parses the response into reply.
 func (a *auditReader) getJSON(ctx context.Context, path string, reply any) error {
-	r, err := a.client.do(ctx, a.app, "GET", path, nil, 0)
+	r, err := a.client.Do(ctx, a.app, "GET", path, nil, 0)
 	if err != nil {
 		return err
 	}
-	return unmarshalResponse(r, reply)
+	return UnmarshalResponse(r, reply)
 }
 
 // readPage returns the page that the query asks for, with at most limit entries.
 func (a *auditReader) readPage(ctx context.Context, query url.Values, limit int) (page auditPage, err error) {
 	query.Set("limit", strconv.Itoa(limit))
-	err = a.getJSON(ctx, withQuery("/v1/audit", query), &page)
+	err = a.getJSON(ctx, WithQuery("/v1/audit", query), &page)
 	return page, err
 }
 
@@ -176,11 +176,11 @@ func (a *auditReader) readPage(ctx context.Context, query url.Values, limit int)
 // whether there are more. It reads backwards from cursor, or from the end if that is "".
 func (a *auditReader) readLatest(ctx context.Context, cursor string, limit int) (entries []auditEntry, more bool, err error) {
 	for len(entries) <= limit {
-		query := newQuery("order", "newest", "cursor", cursor,
+		query := NewQuery("order", "newest", "cursor", cursor,
 			"namespace", a.filter.namespace, "key", a.filter.key, "action", a.filter.action)
-		page, err := a.readPage(ctx, query, maxPageSize)
+		page, err := a.readPage(ctx, query, MaxPageSize)
 		if err != nil {
-			return nil, false, a.app.explainCallError(err, errorHintSubject{verb: "audit"}, a.client.out)
+			return nil, false, a.app.ExplainCallError(err, ErrorHintSubject{Verb: "audit"}, a.client.Out)
 		}
 		entries = append(entries, a.filter.matchingEntries(page.Entries)...)
 		if cursor = page.NextCursor; cursor == "" || slices.ContainsFunc(page.Entries, a.filter.isBeforeSinceFlag) {
@@ -209,17 +209,17 @@ func (a *auditReader) printLatest(ctx context.Context, limit int, newestFirst bo
 	}
 
 	switch {
-	case a.client.out.json:
+	case a.client.Out.JSON:
 		raw := make([]jsontext.Value, len(entries))
 		for i, e := range entries {
 			raw[i] = e.raw
 		}
-		return a.app.printJSON(struct {
+		return a.app.PrintJSON(struct {
 			Entries []jsontext.Value `json:"entries"`
 			More    bool             `json:"more,omitzero"`
 		}{raw, more})
 	case len(entries) == 0:
-		fmt.Fprintln(a.app.stderr, "no such entries")
+		fmt.Fprintln(a.app.Stderr, "no such entries")
 		return nil
 	}
 
@@ -227,7 +227,7 @@ func (a *auditReader) printLatest(ctx context.Context, limit int, newestFirst bo
 	for _, e := range entries {
 		lines = append(lines, e.tableRow())
 	}
-	return printTableFittedToTerminal(a.app.stdout, lines...)
+	return PrintTableFittedToTerminal(a.app.Stdout, lines...)
 }
 
 // warnOfOmittedEntries warns if the list lacks entries, because of the limit or because the cluster
@@ -235,10 +235,10 @@ func (a *auditReader) printLatest(ctx context.Context, limit int, newestFirst bo
 func (a *auditReader) warnOfOmittedEntries(more bool) {
 	switch since := a.filter.since; {
 	case more:
-		fmt.Fprintln(a.app.stderr, "there are more, older entries: --limit N, or --all")
+		fmt.Fprintln(a.app.Stderr, "there are more, older entries: --limit N, or --all")
 	case !since.IsZero() && time.Since(since) > fsm.AuditKeptFor+time.Minute:
-		fmt.Fprintf(a.app.stderr, "the cluster keeps entries for %s: older ones are only in an export\n",
-			humanDuration(fsm.AuditKeptFor))
+		fmt.Fprintf(a.app.Stderr, "the cluster keeps entries for %s: older ones are only in an export\n",
+			HumanDuration(fsm.AuditKeptFor))
 	}
 }
 
@@ -248,9 +248,9 @@ func (a *auditReader) warnOfMissingNamespace(ctx context.Context) {
 	if a.filter.namespace == "" {
 		return
 	}
-	err := a.getJSON(ctx, namespaceAPIPath(a.filter.namespace), &idem.Namespace{})
-	if hasErrorCode(err, idem.CodeNamespaceNotFound) || hasErrorCode(err, idem.CodeNamespaceRetired) {
-		fmt.Fprintf(a.app.stderr, "no namespace %s exists now; list them with: onced ns ls\n", quote(a.filter.namespace))
+	err := a.getJSON(ctx, NamespaceAPIPath(a.filter.namespace), &idem.Namespace{})
+	if HasErrorCode(err, idem.CodeNamespaceNotFound) || HasErrorCode(err, idem.CodeNamespaceRetired) {
+		fmt.Fprintf(a.app.Stderr, "no namespace %s exists now; list them with: onced ns ls\n", strconv.Quote(a.filter.namespace))
 	}
 }
 
@@ -264,6 +264,6 @@ func (e *auditEntry) tableRow() string {
 	}
 	why := strings.Join(slices.DeleteFunc([]string{e.Detail, e.Reason}, func(s string) bool { return s == "" }), ": ")
 	return strings.Join([]string{
-		trimFractionalSeconds(e.Time), e.Action, orDash(e.Namespace), orDash(e.Key), orDash(who), orDash(why),
+		TrimFractionalSeconds(e.Time), e.Action, OrDash(e.Namespace), OrDash(e.Key), OrDash(who), OrDash(why),
 	}, "\t")
 }

@@ -33,20 +33,20 @@ func readAuditCursor(path string) (cursor auditCursor, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return cursor, nil
 	case err == nil && !info.Mode().IsRegular():
-		return cursor, usageErrorf("--cursor-file %s: it is not a regular file", path)
+		return cursor, UsageErrorf("--cursor-file %s: it is not a regular file", path)
 	}
 
 	text, err := textfile.Read(path)
 	if err != nil {
-		return cursor, usageErrorf("--cursor-file %s: %v", path, rootCause(err))
+		return cursor, UsageErrorf("--cursor-file %s: %v", path, RootCause(err))
 	}
 	if len(bytes.TrimSpace(text)) == 0 {
 		return cursor, nil
 	}
 
 	if json.Unmarshal(text, &cursor, json.RejectUnknownMembers(true)) != nil || cursor.ClusterID == "" {
-		return cursor, &exitError{
-			exitUsage, "--cursor-file " + path + ": it is not a cursor of onced audit, and was not changed",
+		return cursor, &ExitError{
+			ExitUsage, "--cursor-file " + path + ": it is not a cursor of onced audit, and was not changed",
 			"name another file; to export from the oldest entry again, name one that does not exist",
 		}
 	}
@@ -66,8 +66,8 @@ func (c auditCursor) save(path string) error {
 		err = fsowner.ReplaceFile(path, append(text, '\n'), fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly})
 	}
 	if err != nil {
-		return &exitError{
-			exitOutput, fmt.Sprintf("--cursor-file %s cannot be written: %v", path, rootCause(err)),
+		return &ExitError{
+			ExitOutput, fmt.Sprintf("--cursor-file %s cannot be written: %v", path, RootCause(err)),
 			"its directory must exist, be writable, and have free space; the next run repeats what the file has not noted",
 		}
 	}
@@ -76,7 +76,7 @@ func (c auditCursor) save(path string) error {
 
 func refuseOtherUsersCursorLink(path string) error {
 	if err := fsowner.RefuseOtherUsersLinks(path); err != nil {
-		return usageErrorf("--cursor-file %s: %v", path, err)
+		return UsageErrorf("--cursor-file %s: %v", path, err)
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t)
 	all := n.cancelKeysToAddEntries("order", 2)
-	if code, content := n.appendExportToFile(n.cursorFile); code != exitUsage || content != "" {
+	if code, content := n.appendExportToFile(n.cursorFile); code != ExitUsage || content != "" {
 		t.Errorf("audit export into its own cursor file: exit code %d, wrote %q; want 2 and nothing written",
 			code, content)
 	}
@@ -28,8 +28,8 @@ func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 
 	for _, other := range []string{"17", "{}", string(saved[:20]), `{"sequence":2,"time":"t","action":"cancel","clusterId":"first"}`} {
 		write(other)
-		got := program.run(t, nil, "", n.exportArgs()...)
-		if kept, _ := os.ReadFile(n.cursorFile); got.code != exitUsage || !strings.Contains(got.stderr, "not a cursor") || string(kept) != other {
+		got := program.Run(t, nil, "", n.exportArgs()...)
+		if kept, _ := os.ReadFile(n.cursorFile); got.Code != ExitUsage || !strings.Contains(got.Stderr, "not a cursor") || string(kept) != other {
 			t.Errorf("audit export with the cursor %s: %+v, and the file has %s; want it refused and unchanged",
 				other, got, kept)
 		}
@@ -41,7 +41,7 @@ func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 		"": "is empty",
 	} {
 		n.cursorFile = path
-		if got := program.run(t, nil, "", n.exportArgs()...); got.code == exitOK || got.stdout != "" || !strings.Contains(got.stderr, want) {
+		if got := program.Run(t, nil, "", n.exportArgs()...); got.Code == ExitOK || got.Stdout != "" || !strings.Contains(got.Stderr, want) {
 			t.Errorf("audit export with the cursor file %q: %+v, want no entries and a failure with %q",
 				path, got, want)
 		}

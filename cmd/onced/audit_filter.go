@@ -2,6 +2,7 @@ package main
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -31,9 +32,9 @@ func checkAuditAction(action string) error {
 	if action == "" || slices.Contains(auditActions, action) {
 		return nil
 	}
-	e := &exitError{code: exitUsage, msg: "--action " + quote(action) + ": use one of " + strings.Join(auditActions, ", ")}
+	e := &ExitError{Code: ExitUsage, Message: "--action " + strconv.Quote(action) + ": use one of " + strings.Join(auditActions, ", ")}
 	if meant := suggestAuditAction(action); meant != "" {
-		e.hint = "did you mean: --action " + meant
+		e.Hint = "did you mean: --action " + meant
 	}
 	return e
 }
@@ -51,7 +52,7 @@ var auditActionSynonyms = map[string][]string{
 // letter, because different actions are spelt alike, and a wrong one finds nothing.
 func suggestAuditAction(typed string) string {
 	typed = strings.ToLower(typed)
-	isNear := func(name string) bool { return strings.HasSuffix(name, "."+typed) || editDistance(typed, name) <= 1 }
+	isNear := func(name string) bool { return strings.HasSuffix(name, "."+typed) || EditDistance(typed, name) <= 1 }
 	var meant []string
 	for _, action := range auditActions {
 		if isNear(action) || slices.ContainsFunc(auditActionSynonyms[action], isNear) {

@@ -37,13 +37,13 @@ func TestAuditFiltersEntriesOnTheClientSide(t *testing.T) {
 		"--since 2026-11-30 --credential shop": "[order-4]",
 		"--people":                             "[order-3]",
 	} {
-		got := program.run(t, nil, "", strings.Fields("audit --endpoints "+node.URL+" "+flags)...)
-		if shown := fmt.Sprint(regexp.MustCompile(`order-\d`).FindAllString(got.stdout, -1)); shown != want {
-			t.Errorf("%s shows %s, want %s: %s", flags, shown, want, got.stderr)
+		got := program.Run(t, nil, "", strings.Fields("audit --endpoints "+node.URL+" "+flags)...)
+		if shown := fmt.Sprint(regexp.MustCompile(`order-\d`).FindAllString(got.Stdout, -1)); shown != want {
+			t.Errorf("%s shows %s, want %s: %s", flags, shown, want, got.Stderr)
 		}
 	}
 
-	if got := program.run(t, nil, "", "audit", "--since", "2020-01-01", "--endpoints", node.URL); !strings.Contains(got.stderr, "keeps entries for 90 days") {
+	if got := program.Run(t, nil, "", "audit", "--since", "2020-01-01", "--endpoints", node.URL); !strings.Contains(got.Stderr, "keeps entries for 90 days") {
 		t.Errorf("audit --since a time before the trail: %+v, want a notice that entries are kept for 90 days", got)
 	}
 }
@@ -55,12 +55,12 @@ func TestParseSince(t *testing.T) {
 		"7d": 168 * time.Hour, "90m": 90 * time.Minute,
 		"2026-11-30": 12 * time.Hour, "2026-11-30 12:00:00+01:00": time.Hour,
 	} {
-		if at, err := parsePastTime("--since", text, now); err != nil || now.Sub(at) != age {
+		if at, err := ParsePastTime("--since", text, now); err != nil || now.Sub(at) != age {
 			t.Errorf("parsePastTime(%q) = %v, %v; want %v", text, at, err, now.Add(-age))
 		}
 	}
 	for _, text := range []string{"", "7", "0", "-1h", "yesterday", "01/02/2026", "2026-11-30T10:00:00"} {
-		if at, err := parsePastTime("--since", text, now); err == nil {
+		if at, err := ParsePastTime("--since", text, now); err == nil {
 			t.Errorf("parsePastTime(%q) = %v, want an error", text, at)
 		}
 	}
@@ -74,9 +74,9 @@ func TestAuditRefusesAnUnknownAction(t *testing.T) {
 		"token.revoke": "token.rm", "revoke": "token.rm", "token-create": "token.add", "node.rm": "node.remove",
 		"token.ls": "", "token.delete": "", "reserve": "", "add": "",
 	} {
-		got := program.run(t, nil, "", "audit", "--action", action, "--endpoints", n.url)
-		_, suggested, _ := strings.Cut(got.stderr, "did you mean: --action ")
-		if got.code != exitUsage || !strings.Contains(got.stderr, "token.rotate, token.rm") || strings.TrimSpace(suggested) != meant {
+		got := program.Run(t, nil, "", "audit", "--action", action, "--endpoints", n.url)
+		_, suggested, _ := strings.Cut(got.Stderr, "did you mean: --action ")
+		if got.Code != ExitUsage || !strings.Contains(got.Stderr, "token.rotate, token.rm") || strings.TrimSpace(suggested) != meant {
 			t.Errorf("audit --action %s: %+v, want exit code 2, the list of actions and the suggestion %q",
 				action, got, meant)
 		}

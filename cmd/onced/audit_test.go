@@ -24,16 +24,16 @@ func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 	defer node.Close()
 	cancel := func(keys ...string) {
 		for _, key := range keys {
-			postToCluster(t, cluster, "cancel", `{"key":"`+key+`","reason":"r"}`)
+			PostToCluster(t, cluster, "cancel", `{"key":"`+key+`","reason":"r"}`)
 		}
 	}
 	cancel("order-0001", "order-0002", "order-0003")
 
 	ctx, interrupt := context.WithCancel(t.Context())
 	var stdout, stderr testio.Buffer
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
+	a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr}
 	code := make(chan int, 1)
-	go func() { code <- a.run(ctx, program, "audit", "--follow", "--limit", "2", "--endpoints", node.URL) }()
+	go func() { code <- a.Run(ctx, program, "audit", "--follow", "--limit", "2", "--endpoints", node.URL) }()
 	shown := func(want ...string) func() error {
 		return func() error {
 			var keys []string
@@ -49,15 +49,15 @@ func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 		}
 	}
 
-	waitUntilNoError(t, "audit --follow prints the last two entries", shown("order-0002", "order-0003"))
+	WaitUntilNoError(t, "audit --follow prints the last two entries", shown("order-0002", "order-0003"))
 	cancel("order-0004")
-	waitUntilNoError(t, "audit --follow prints a new entry", shown("order-0002", "order-0003", "order-0004"))
+	WaitUntilNoError(t, "audit --follow prints a new entry", shown("order-0002", "order-0003", "order-0004"))
 	cancel("order-0005", "order-0006")
-	waitUntilNoError(t, "audit --follow prints two more entries",
+	WaitUntilNoError(t, "audit --follow prints two more entries",
 		shown("order-0002", "order-0003", "order-0004", "order-0005", "order-0006"))
 
 	interrupt()
-	if got := nodetest.Receive(t, code); got != exitOK {
+	if got := nodetest.Receive(t, code); got != ExitOK {
 		t.Errorf("audit --follow after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 	}
 }
@@ -65,17 +65,17 @@ func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 func TestAuditSaysWhenMoreEntriesExistThanItsLimit(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t)
-	n.cancelKeysToAddEntries("order", maxPageSize+1)
+	n.cancelKeysToAddEntries("order", MaxPageSize+1)
 	for flags, want := range map[string]int{"": 50, "--limit 1000": 1000, "--limit 1001": 1001, "--all": 1001} {
 		for _, format := range []string{"text", "json"} {
-			got := program.run(t, nil, "", strings.Fields("audit --action cancel --endpoints "+n.url+" -o "+format+" "+flags)...)
+			got := program.Run(t, nil, "", strings.Fields("audit --action cancel --endpoints "+n.url+" -o "+format+" "+flags)...)
 			more := want < 1001
-			if shown := strings.Count(got.stdout, "order-"); shown != want ||
-				!strings.Contains(got.stdout, "order-001000") || strings.Contains(got.stderr, "there are more") != more {
+			if shown := strings.Count(got.Stdout, "order-"); shown != want ||
+				!strings.Contains(got.Stdout, "order-001000") || strings.Contains(got.Stderr, "there are more") != more {
 				t.Errorf("audit %q as %s: %d entries and %q; want the newest %d, and a notice of more: %t",
-					flags, format, shown, got.stderr, want, more)
+					flags, format, shown, got.Stderr, want, more)
 			}
-			if format == "json" && strings.Contains(got.stdout, `"more":true`) != more {
+			if format == "json" && strings.Contains(got.Stdout, `"more":true`) != more {
 				t.Errorf("%q: the JSON does not say that more is %t", flags, more)
 			}
 		}
@@ -87,11 +87,11 @@ func TestAuditSaysThatANamespaceDoesNotExist(t *testing.T) {
 	n := newAuditTrailNode(t)
 	run := func(command string) (stdout, stderr string) {
 		t.Helper()
-		got := program.run(t, nil, "", strings.Fields(command+" --endpoints "+n.url)...)
-		if got.code != exitOK {
+		got := program.Run(t, nil, "", strings.Fields(command+" --endpoints "+n.url)...)
+		if got.Code != ExitOK {
 			t.Fatalf("onced %s: %+v, want exit code 0", command, got)
 		}
-		return got.stdout, got.stderr
+		return got.Stdout, got.Stderr
 	}
 	run("ns set refunds")
 	run("ns set payments")

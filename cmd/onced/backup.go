@@ -17,7 +17,7 @@ import (
 	"github.com/onced/onced/internal/backup"
 )
 
-func (a *app) backupCommand() *cobra.Command {
+func (a *App) backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
 		Short: "Save, verify, compare and restore backups",
@@ -26,16 +26,16 @@ of onced server. verify, inspect and restore also take the URL of its --archive.
 A backup contains every recorded response: protect it as you protect the data directory.`,
 		Example: "  onced backup save payments.onced\n  onced backup verify payments.onced",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    showHelpOrRejectSubcommand,
+		RunE:    ShowHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(a.backupSaveCommand(), a.backupInspectCommand(),
 		a.backupVerifyCommand(), a.backupDiffCommand(), a.backupRestoreCommand())
 	return cmd
 }
 
-func (a *app) backupSaveCommand() *cobra.Command {
+func (a *App) backupSaveCommand() *cobra.Command {
 	var (
-		client      apiClient
+		client      APIClient
 		compression string
 	)
 	cmd := &cobra.Command{
@@ -56,7 +56,7 @@ There, and for a pipe or a device, only exit code 0 means that it is complete.`,
 			}
 			c, err := backup.ParseCompression(compression)
 			if err != nil {
-				return usageErrorf("--compression %v", err)
+				return UsageErrorf("--compression %v", err)
 			}
 			return a.saveBackup(cmd.Context(), &client, args[0], c)
 		},
@@ -64,25 +64,25 @@ There, and for a pipe or a device, only exit code 0 means that it is complete.`,
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&compression, "compression", string(backup.None),
 		"compression: none or zstd (zstd if FILE ends in .zst)")
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c backup.Compression) error {
+func (a *App) saveBackup(ctx context.Context, client *APIClient, name string, c backup.Compression) error {
 	outputHint := "no file was written"
 	failed := func(what string, err error) error {
 		if errors.Is(err, context.Canceled) {
-			return &exitError{exitInterrupted, "interrupted", outputHint}
+			return &ExitError{ExitInterrupted, "interrupted", outputHint}
 		}
-		return &exitError{exitInternal, what + ": " + err.Error(), outputHint}
+		return &ExitError{ExitInternal, what + ": " + err.Error(), outputHint}
 	}
 
 	var stream io.Writer
-	messages := a.stdout
+	messages := a.Stdout
 	path, isStream, err := backup.ResolveOutputPath(name)
 	switch {
 	case name == "-" || isStream && isStdout(path):
-		stream, messages = a.stdout, a.stderr
+		stream, messages = a.Stdout, a.Stderr
 	case err != nil:
 		return failed(name+" cannot be written", err)
 	case isStream:
@@ -94,9 +94,9 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 		stream = f
 	}
 
-	body, err := client.openStream(ctx, a, httpapi.BackupPath, 0)
+	body, err := client.OpenStream(ctx, a, httpapi.BackupPath, 0)
 	if err != nil {
-		return a.explainCallError(err, errorHintSubject{verb: "backup"}, client.out)
+		return a.ExplainCallError(err, ErrorHintSubject{Verb: "backup"}, client.Out)
 	}
 	defer body.Close()
 
@@ -119,8 +119,8 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 		return failed("backup verification failed", err)
 	}
 
-	if client.out.json && stream != a.stdout {
-		return a.printJSON(info)
+	if client.Out.JSON && stream != a.Stdout {
+		return a.PrintJSON(info)
 	}
 	_, err = fmt.Fprintf(messages, "saved: %v; read back and whole\n", info)
 	return err
@@ -155,8 +155,8 @@ func isStdout(path string) bool {
 	return os.SameFile(named, out)
 }
 
-func (a *app) backupInspectCommand() *cobra.Command {
-	var out outputFormat
+func (a *App) backupInspectCommand() *cobra.Command {
+	var out OutputFormat
 	cmd := &cobra.Command{
 		Use:   "inspect FILE|URL|-",
 		Short: "Show a backup's cluster, time and record counts, or how far an archive reaches",
@@ -177,34 +177,34 @@ It goes by the listing, so only onced backup verify finds damage inside an objec
 				return err
 			}
 
-			if out.json {
-				return a.printJSON(info)
+			if out.JSON {
+				return a.PrintJSON(info)
 			}
-			fmt.Fprintf(a.stdout, "cluster %s, feature level %d\n%v\n", info.ClusterID, info.Level, info)
+			fmt.Fprintf(a.Stdout, "cluster %s, feature level %d\n%v\n", info.ClusterID, info.Level, info)
 			if len(info.EncryptionKeys) > 0 {
-				fmt.Fprintln(a.stdout, "encryption keys:", strings.Join(info.EncryptionKeys, ", "))
+				fmt.Fprintln(a.Stdout, "encryption keys:", strings.Join(info.EncryptionKeys, ", "))
 			}
 			return a.printBackupRecordCounts(info)
 		},
 	}
 
-	out.addFlag(cmd)
+	out.AddFlag(cmd)
 	return cmd
 }
 
-func (a *app) printBackupRecordCounts(info *backup.Info) error {
-	lines := []string{"\nNAMESPACE\t" + strings.ToUpper(strings.Join(recordStatuses, "\t")) + "\tOLDEST UNCERTAIN"}
+func (a *App) printBackupRecordCounts(info *backup.Info) error {
+	lines := []string{"\nNAMESPACE\t" + strings.ToUpper(strings.Join(RecordStatuses, "\t")) + "\tOLDEST UNCERTAIN"}
 	for _, ns := range info.Namespaces {
 		line := ns.Name
-		for _, status := range recordStatuses {
+		for _, status := range RecordStatuses {
 			line += fmt.Sprintf("\t%d", ns.Records[status])
 		}
-		lines = append(lines, line+"\t"+orDash(ns.OldestUncertain))
+		lines = append(lines, line+"\t"+OrDash(ns.OldestUncertain))
 	}
-	return printTable(a.stdout, lines...)
+	return PrintTable(a.Stdout, lines...)
 }
 
-func (a *app) backupVerifyCommand() *cobra.Command {
+func (a *App) backupVerifyCommand() *cobra.Command {
 	var flags backupVerifyFlags
 	cmd := &cobra.Command{
 		Use:   "verify FILE|URL|-...",
@@ -231,10 +231,10 @@ damage that a restore can avoid. The nodes may go on archiving meanwhile.`,
 					continue
 				}
 				err = verifyErr
-				if len(args) > 1 && flags.out.json {
-					fmt.Fprintln(a.stderr, verifyErr)
+				if len(args) > 1 && flags.out.JSON {
+					fmt.Fprintln(a.Stderr, verifyErr)
 				} else if len(args) > 1 {
-					fmt.Fprintln(a.stdout, verifyErr)
+					fmt.Fprintln(a.Stdout, verifyErr)
 				}
 			}
 			return err
@@ -244,12 +244,12 @@ damage that a restore can avoid. The nodes may go on archiving meanwhile.`,
 	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "", "of an archive: verify only this cluster")
 	cmd.Flags().StringVar(&flags.workDir, "work-dir", "",
 		"directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
-	flags.out.addFlag(cmd)
+	flags.out.AddFlag(cmd)
 	return cmd
 }
 
 // verifyBackupOrArchive verifies the backup or the archive that an argument names.
-func (a *app) verifyBackupOrArchive(ctx context.Context, arg string, flags *backupVerifyFlags) error {
+func (a *App) verifyBackupOrArchive(ctx context.Context, arg string, flags *backupVerifyFlags) error {
 	if isArchive(arg) {
 		return a.verifyArchive(ctx, arg, flags)
 	}
@@ -257,17 +257,17 @@ func (a *app) verifyBackupOrArchive(ctx context.Context, arg string, flags *back
 	if err != nil {
 		return err
 	}
-	if flags.out.json {
-		return a.printJSON(info)
+	if flags.out.JSON {
+		return a.PrintJSON(info)
 	}
-	_, err = fmt.Fprintf(a.stdout, "%s: whole: %v\n", arg, info)
+	_, err = fmt.Fprintf(a.Stdout, "%s: whole: %v\n", arg, info)
 	return err
 }
 
 // openBackupArg opens the file that an argument names; - is standard input.
-func (a *app) openBackupArg(ctx context.Context, name string) (io.ReadCloser, error) {
+func (a *App) openBackupArg(ctx context.Context, name string) (io.ReadCloser, error) {
 	if name == "-" {
-		return io.NopCloser(a.stdin), nil
+		return io.NopCloser(a.Stdin), nil
 	}
 	if err := refuseShellMangledBackupArg(name); err != nil {
 		return nil, err
@@ -275,17 +275,17 @@ func (a *app) openBackupArg(ctx context.Context, name string) (io.ReadCloser, er
 	f, err := backup.Open(ctx, name, os.O_RDONLY)
 	switch {
 	case errors.Is(err, context.Canceled):
-		return nil, &exitError{exitInterrupted, "interrupted", ""}
+		return nil, &ExitError{ExitInterrupted, "interrupted", ""}
 	case errors.Is(err, os.ErrNotExist):
-		return nil, &exitError{exitNotFound, err.Error(), ""}
+		return nil, &ExitError{ExitNotFound, err.Error(), ""}
 	case err != nil:
-		return nil, &exitError{exitInternal, err.Error(), ""}
+		return nil, &ExitError{ExitInternal, err.Error(), ""}
 	}
 	return f, nil
 }
 
 // readBackupInfo reads the backup that an argument names.
-func (a *app) readBackupInfo(ctx context.Context, name string) (*backup.Info, error) {
+func (a *App) readBackupInfo(ctx context.Context, name string) (*backup.Info, error) {
 	f, err := a.openBackupArg(ctx, name)
 	if err != nil {
 		return nil, err
@@ -302,21 +302,21 @@ func (a *app) readBackupInfo(ctx context.Context, name string) (*backup.Info, er
 // one may be damaged.
 func backupReadError(name string, err error) error {
 	if errors.Is(err, syscall.EISDIR) {
-		return &exitError{
-			exitInternal,
+		return &ExitError{
+			ExitInternal,
 			name + ": " + err.Error(),
 			"it holds no archive: name a backup file, or the directory that the nodes have in --archive",
 		}
 	}
 	if _, wrapped := errors.AsType[*backup.WrappedError](err); wrapped {
-		return &exitError{exitInternal, name + ": " + err.Error(), ""}
+		return &ExitError{ExitInternal, name + ": " + err.Error(), ""}
 	}
 	return &backup.DamagedError{Name: name, Err: err}
 }
 
 // openBackupOrDataDir opens a backup file. If path is the data directory of a stopped node, it
 // makes a backup of that and returns it as a stream.
-func (a *app) openBackupOrDataDir(ctx context.Context, path string) (io.ReadCloser, error) {
+func (a *App) openBackupOrDataDir(ctx context.Context, path string) (io.ReadCloser, error) {
 	if at, err := os.Stat(path); err != nil || !at.IsDir() {
 		f, err := a.openBackupArg(ctx, path)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -54,29 +55,29 @@ func isArchive(arg string) bool {
 // from an archive.env that only systemd reads correctly. A file that really has such a name passes.
 func refuseShellMangledBackupArg(arg string) error {
 	if arg == "" {
-		return &exitError{
-			exitNotFound, "the argument that names the backup or the archive is empty",
+		return &ExitError{
+			ExitNotFound, "the argument that names the backup or the archive is empty",
 			"if it is $ONCED_ARCHIVE, read archive.env first, and put the URL into single quotes there: a shell ends it at an &",
 		}
 	}
 	if _, err := os.Stat(arg); errors.Is(err, fs.ErrNotExist) && strings.Contains(arg, "\r") {
-		return &exitError{exitNotFound, quote(arg) + " does not exist, and " + target.CarriageReturnHint, ""}
+		return &ExitError{ExitNotFound, strconv.Quote(arg) + " does not exist, and " + target.CarriageReturnHint, ""}
 	}
 	return nil
 }
 
 // scanArchive opens the archive that an argument names, and lists all of it.
-func (a *app) scanArchive(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
+func (a *App) scanArchive(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
 	return openAndScanArchive(ctx, arg, func(ctx context.Context, from target.Target) ([]*restore.Cluster, error) {
-		return restore.Scan(ctx, targetWithListingProgress{from, a.newThrottledProgressPrinter()})
+		return restore.Scan(ctx, targetWithListingProgress{from, a.NewThrottledProgressPrinter()})
 	})
 }
 
 // scanArchiveWithRetries is scanArchive for a command that an operator watches: after a failure it
 // tries again until it is interrupted.
-func (a *app) scanArchiveWithRetries(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
+func (a *App) scanArchiveWithRetries(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
 	return openAndScanArchive(ctx, arg, func(ctx context.Context, from target.Target) ([]*restore.Cluster, error) {
-		show := a.newThrottledProgressPrinter()
+		show := a.NewThrottledProgressPrinter()
 		return a.newThrottledArchiveRetryWarner().Scan(ctx, from, func(objects int64) {
 			show(func() string { return formatArchiveListingProgress(objects) })
 		})
@@ -85,7 +86,7 @@ func (a *app) scanArchiveWithRetries(ctx context.Context, arg string) (target.Ta
 
 // newThrottledArchiveRetryWarner returns a function that prints the first failure at once, and then at most
 // one every ten seconds.
-func (a *app) newThrottledArchiveRetryWarner() restore.RetryNotifier {
+func (a *App) newThrottledArchiveRetryWarner() restore.RetryNotifier {
 	var mu sync.Mutex
 	var last time.Time
 	return func(cause error) {
@@ -93,7 +94,7 @@ func (a *app) newThrottledArchiveRetryWarner() restore.RetryNotifier {
 		defer mu.Unlock()
 		if time.Since(last) >= 10*time.Second {
 			last = time.Now()
-			fmt.Fprintf(a.stderr, "warning: %v; trying again until you interrupt\n", cause)
+			fmt.Fprintf(a.Stderr, "warning: %v; trying again until you interrupt\n", cause)
 		}
 	}
 }
@@ -104,21 +105,21 @@ func openAndScanArchive(
 ) (target.Target, []*restore.Cluster, error) {
 	from, err := target.Open(arg)
 	if err != nil {
-		return nil, nil, usageErrorf("%v", err)
+		return nil, nil, UsageErrorf("%v", err)
 	}
 	clusters, err := scan(ctx, from)
 	switch {
 	case err != nil:
 		return nil, nil, archiveReadError(err)
 	case len(clusters) == 0 && strings.Contains(arg, "\r"):
-		return nil, nil, &exitError{
-			exitNotFound,
-			"there is no archive at " + quote(from.String()) + ", which " + target.CarriageReturnHint,
+		return nil, nil, &ExitError{
+			ExitNotFound,
+			"there is no archive at " + strconv.Quote(from.String()) + ", which " + target.CarriageReturnHint,
 			"",
 		}
 	case len(clusters) == 0:
-		return nil, nil, &exitError{
-			exitNotFound,
+		return nil, nil, &ExitError{
+			ExitNotFound,
 			"there is no archive at " + from.String(),
 			"give the URL that the nodes have in --archive",
 		}
@@ -129,12 +130,12 @@ func openAndScanArchive(
 // archiveReadError returns the error of a command that could not read an archive.
 func archiveReadError(err error) error {
 	if errors.Is(err, context.Canceled) {
-		return &exitError{exitInterrupted, "interrupted", ""}
+		return &ExitError{ExitInterrupted, "interrupted", ""}
 	}
 	if refusal, ok := errors.AsType[*restore.Refusal](err); ok {
-		return &exitError{exitInternal, refusal.Why, refusal.Hint}
+		return &ExitError{ExitInternal, refusal.Why, refusal.Hint}
 	}
-	return &exitError{exitInternal, err.Error(), ""}
+	return &ExitError{ExitInternal, err.Error(), ""}
 }
 
 // refuseArchiveFlagsForBackup returns an error if one of these flags was given for a backup file.
@@ -144,7 +145,7 @@ func refuseArchiveFlagsForBackup(cmd *cobra.Command, arg string, flags ...string
 	}
 	for _, name := range flags {
 		if cmd.Flag(name).Changed {
-			return usageErrorf("--%s is for an archive, and %s holds none", name, quote(arg))
+			return UsageErrorf("--%s is for an archive, and %s holds none", name, strconv.Quote(arg))
 		}
 	}
 	return nil
@@ -166,25 +167,25 @@ func (l targetWithListingProgress) List(ctx context.Context, prefix string, each
 }
 
 func formatArchiveListingProgress(objects int64) string {
-	return "listing the archive: " + formatThousands(objects) + " objects"
+	return "listing the archive: " + FormatThousands(objects) + " objects"
 }
 
 // newRestoreJob returns a job that shows its progress.
-func (a *app) newRestoreJob(c *restore.Cluster) *restore.Job {
+func (a *App) newRestoreJob(c *restore.Cluster) *restore.Job {
 	job := restore.NewJob(c)
 	job.Progress = a.newRestoreProgressPrinter()
 	return job
 }
 
-func (a *app) newRestoreProgressPrinter() func(step restore.Step, done, total int64) {
-	show := a.newThrottledProgressPrinter()
+func (a *App) newRestoreProgressPrinter() func(step restore.Step, done, total int64) {
+	show := a.NewThrottledProgressPrinter()
 	return func(step restore.Step, done, total int64) {
 		show(func() string { return formatRestoreProgress(step, done, total) })
 	}
 }
 
 func formatRestoreProgress(step restore.Step, done, total int64) string {
-	amount := fmt.Sprintf("%s of %s %s", formatThousands(done), formatThousands(total), step.Unit)
+	amount := fmt.Sprintf("%s of %s %s", FormatThousands(done), FormatThousands(total), step.Unit)
 	if step.Unit == restore.Bytes {
 		amount = backup.SizeText(done) + " of " + backup.SizeText(total)
 	}

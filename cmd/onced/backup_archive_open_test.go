@@ -19,7 +19,7 @@ func TestBackupErrorsNameAnEmptyPathOrACarriageReturn(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	saved := filepath.Join(dir, "named\r") // a file that has such a name still opens
-	requireNoError(t, os.WriteFile(saved, []byte(backupWithCommittedKey(t, time.Now())), 0o600))
+	RequireNoError(t, os.WriteFile(saved, []byte(BackupWithCommittedKey(t, time.Now())), 0o600))
 	restore := []string{"backup", "restore", "--data-dir", filepath.Join(dir, "data")}
 	for arg, want := range map[string]string{
 		"":                     "is empty",
@@ -30,7 +30,7 @@ func TestBackupErrorsNameAnEmptyPathOrACarriageReturn(t *testing.T) {
 		for _, command := range [][]string{
 			restore, slices.Concat(restore, []string{"--until", "7"}), {"backup", "inspect"}, {"backup", "verify"}, {"backup", "diff", saved},
 		} {
-			if got := program.run(t, nil, "", append(slices.Clone(command), arg)...); got.code == exitOK || !strings.Contains(got.stderr, want) {
+			if got := program.Run(t, nil, "", append(slices.Clone(command), arg)...); got.Code == ExitOK || !strings.Contains(got.Stderr, want) {
 				t.Errorf("%v %q: %+v, want a failure with %q", command, arg, got, want)
 			}
 		}
@@ -64,12 +64,12 @@ func TestArchiveErrorsNameTheCauseButNoSecret(t *testing.T) {
 		"s3:/operator:" + secret + "@backups/x" + at:   "URL is not valid",
 		"file://" + filepath.Join(t.TempDir(), "none"): "there is no archive at",
 	} {
-		for _, got := range []commandResult{
+		for _, got := range []Result{
 			mustFailToRestore(t, url),
-			program.run(t, nil, "", "backup", "verify", url),
-			program.run(t, nil, "", "backup", "inspect", url),
+			program.Run(t, nil, "", "backup", "verify", url),
+			program.Run(t, nil, "", "backup", "inspect", url),
 		} {
-			if got.code == exitOK || !strings.Contains(got.stderr, says) || strings.Contains(got.stdout+got.stderr, secret) {
+			if got.Code == ExitOK || !strings.Contains(got.Stderr, says) || strings.Contains(got.Stdout+got.Stderr, secret) {
 				t.Errorf("a backup command with a bad archive URL: %+v, want a failure with %q and without the secret",
 					got, says)
 			}

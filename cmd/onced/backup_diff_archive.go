@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/archive"
@@ -14,13 +15,13 @@ import (
 
 // diffAgainstArchive compares old with the state at the end of an archive. It reports whether it has warned
 // that the list may lack keys.
-func (a *app) diffAgainstArchive(
+func (a *App) diffAgainstArchive(
 	ctx context.Context, old *backup.Baseline, arg string, flags *backupDiffFlags, each func(backup.Change) error,
 ) (incomplete bool, err error) {
 	var until restore.Until
 	if flags.until != "" {
 		if until, err = restore.ParseUntil(flags.until); err != nil {
-			return false, usageErrorf("--until %s: %v", quote(flags.until), err)
+			return false, UsageErrorf("--until %s: %v", strconv.Quote(flags.until), err)
 		}
 	}
 
@@ -40,20 +41,20 @@ func (a *app) diffAgainstArchive(
 
 	for _, id := range plan.Relatives {
 		incomplete = true
-		fmt.Fprintf(a.stderr, "warning: this list may lack what cluster %s has decided. "+
+		fmt.Fprintf(a.Stderr, "warning: this list may lack what cluster %s has decided. "+
 			"Unless that is a drill or a test copy, run this again with --cluster-id %[1]s, "+
 			"and import those keys too\n", id)
 	}
 	for _, id := range plan.Ancestors {
 		incomplete = true
-		fmt.Fprintf(a.stderr, "warning: this compares with cluster %s, "+
+		fmt.Fprintf(a.Stderr, "warning: this compares with cluster %s, "+
 			"so the list lacks what its ancestor %s has decided after the restored time. "+
 			"Unless you have imported that, run this again with --cluster-id %[2]s, and import those keys too\n", c.ID, id)
 	}
 
 	work, err := os.MkdirTemp(flags.workDir, "onced-diff-")
 	if err != nil {
-		return false, &exitError{exitInternal, "no directory for the trial restore: " + err.Error(), "name one with --work-dir"}
+		return false, &ExitError{ExitInternal, "no directory for the trial restore: " + err.Error(), "name one with --work-dir"}
 	}
 	defer os.RemoveAll(work)
 
@@ -68,7 +69,7 @@ func (a *app) diffAgainstArchive(
 	got, err := compare(plan.Since)
 	if _, refused := errors.AsType[*restore.Refusal](err); refused || plan.Since == 0 {
 		incomplete = true
-		fmt.Fprintln(a.stderr, "warning: not all entries since the first state can be replayed, "+
+		fmt.Fprintln(a.Stderr, "warning: not all entries since the first state can be replayed, "+
 			"so the list may lack the keys of a namespace that was removed")
 		if refused {
 			got, err = compare(0)
@@ -78,10 +79,10 @@ func (a *app) diffAgainstArchive(
 		return false, archiveReadError(err)
 	}
 
-	fmt.Fprintf(a.stderr, "compared with cluster %s up to %v; the archive does not know what ran later\n", c.ID, got.Point)
+	fmt.Fprintf(a.Stderr, "compared with cluster %s up to %v; the archive does not know what ran later\n", c.ID, got.Point)
 	if got.Point.Index < flags.lastDecision {
 		incomplete = true
-		fmt.Fprintf(a.stderr,
+		fmt.Fprintf(a.Stderr,
 			"warning: the archive ends before the last decision, at index %d, so the list lacks what ran in between. "+
 				"Run this again with the newest data directory of that cluster in place of the archive, "+
 				"and import those keys too\n", flags.lastDecision)

@@ -42,8 +42,8 @@ func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 	startArchivingNode(t, dataDir, url).stop() // the archive now has two clusters
 
-	diff := func(args ...string) commandResult {
-		return program.run(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
+	diff := func(args ...string) Result {
+		return program.Run(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
 	}
 	const mails = `{"namespace":"default","key":"mail-cancelled","verdict":"failed","errorCode":"cancelled"}
 {"namespace":"default","key":"mail-failed","verdict":"failed","errorCode":"bounced"}
@@ -52,23 +52,23 @@ func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 `
 	for _, newer := range [][]string{{url, noLastDecision}, {formerDir}} {
 		got := diff(append(newer, "--for-import", "default")...)
-		if got.assertExitAndOutput(t, exitOK, "to import: 4", `verdict "unknown", which the import refuses: 1`); got.stdout != mails {
-			t.Errorf("backup diff --for-import with %s printed\n%swant\n%s", newer, got.stdout, mails)
+		if got.AssertExitAndOutput(t, ExitOK, "to import: 4", `verdict "unknown", which the import refuses: 1`); got.Stdout != mails {
+			t.Errorf("backup diff --for-import with %s printed\n%swant\n%s", newer, got.Stdout, mails)
 		}
 	}
 	got := diff(url, noLastDecision, "--for-import", "payments")
-	if got.stdout != `{"namespace":"payments","key":"order-just-before","verdict":"committed"}`+"\n" || strings.Contains(got.stderr, "warning") {
+	if got.Stdout != `{"namespace":"payments","key":"order-just-before","verdict":"committed"}`+"\n" || strings.Contains(got.Stderr, "warning") {
 		t.Errorf("backup diff of a deleted namespace: %+v, want only order-just-before, and no warning", got)
 	}
-	diff(url).assertExitAndOutput(t, exitOK, "mail-released", "compared with cluster "+n.clusterID)
-	diff(url, noLastDecision, "--for-import", "paymnets").assertExitAndOutput(t, exitNotFound, `no namespace "paymnets"`)
-	diff(formerDir, "--until", "7").assertExitAndOutput(t, exitUsage, "--until is for an archive")
+	diff(url).AssertExitAndOutput(t, ExitOK, "mail-released", "compared with cluster "+n.clusterID)
+	diff(url, noLastDecision, "--for-import", "paymnets").AssertExitAndOutput(t, ExitNotFound, `no namespace "paymnets"`)
+	diff(formerDir, "--until", "7").AssertExitAndOutput(t, ExitUsage, "--until is for an archive")
 
 	unrelated := filepath.Join(t.TempDir(), "archive")
 	other := startArchivingNode(t, t.TempDir(), unrelated)
 	other.stop()
-	diff(unrelated).assertExitAndOutput(t, exitInternal, "has no cluster", other.clusterID)
-	diff(unrelated, "--cluster-id", other.clusterID).assertExitAndOutput(t, exitInternal, "compare two of the same")
+	diff(unrelated).AssertExitAndOutput(t, ExitInternal, "has no cluster", other.clusterID)
+	diff(unrelated, "--cluster-id", other.clusterID).AssertExitAndOutput(t, ExitInternal, "compare two of the same")
 }
 
 func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
@@ -83,21 +83,21 @@ func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 	former.stop()
 	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 
-	preview := program.run(t, nil, "", "recover", "--data-dir", formerDir)
-	if got := regexp.MustCompile(`last decision has index (\d+)`).FindStringSubmatch(preview.stdout); got == nil || got[1] != fmt.Sprint(sent.Index) {
+	preview := program.Run(t, nil, "", "recover", "--data-dir", formerDir)
+	if got := regexp.MustCompile(`last decision has index (\d+)`).FindStringSubmatch(preview.Stdout); got == nil || got[1] != fmt.Sprint(sent.Index) {
 		t.Errorf("preview of recover: %+v, want the last decision at index %d", preview, sent.Index)
 	}
-	diff := func(newer string, last uint64, args ...string) commandResult {
-		return program.run(t, nil, "", append([]string{
+	diff := func(newer string, last uint64, args ...string) Result {
+		return program.Run(t, nil, "", append([]string{
 			"backup", "diff", dataDir, newer, "--for-import", "default", "--last-decision", fmt.Sprint(last),
 		}, args...)...)
 	}
-	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitOK, "to import: 1")
-	diff(url, sent.Index+1, "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitInternal,
+	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).AssertExitAndOutput(t, ExitOK, "to import: 1")
+	diff(url, sent.Index+1, "--until", fmt.Sprint(sent.Index)).AssertExitAndOutput(t, ExitInternal,
 		"to import: 1", "warning: the archive ends before the last decision", "may lack keys that have run")
-	program.run(t, nil, "", "backup", "diff", dataDir, url, "--for-import", "default").
-		assertExitAndOutput(t, exitUsage, "needs --last-decision", "onced recover", "--last-decision 0")
-	diff(formerDir, sent.Index).assertExitAndOutput(t, exitUsage, "--last-decision is for an archive")
+	program.Run(t, nil, "", "backup", "diff", dataDir, url, "--for-import", "default").
+		AssertExitAndOutput(t, ExitUsage, "needs --last-decision", "onced recover", "--last-decision 0")
+	diff(formerDir, sent.Index).AssertExitAndOutput(t, ExitUsage, "--last-decision is for an archive")
 }
 
 func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
@@ -116,16 +116,16 @@ func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
 	dataDir, _ := mustRestoreToNewDir(t, url, "--cluster-id", parent.clusterID)
 	startArchivingNode(t, dataDir, url).stop()
 
-	diff := func(args ...string) commandResult {
-		return program.run(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
+	diff := func(args ...string) Result {
+		return program.Run(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
 	}
 	diff(url, noLastDecision).
-		assertExitAndOutput(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
+		AssertExitAndOutput(t, ExitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
 	for _, args := range [][]string{{url, noLastDecision, "--cluster-id", sibling.clusterID}, {siblingDir}} {
 		got := diff(args...)
-		if got.code != exitInternal || // a sibling does not know what the parent has decided
-			got.stdout != `{"namespace":"default","key":"mail-of-sibling","verdict":"committed"}`+"\n" ||
-			strings.Contains(got.stderr, "--cluster-id") {
+		if got.Code != ExitInternal || // a sibling does not know what the parent has decided
+			got.Stdout != `{"namespace":"default","key":"mail-of-sibling","verdict":"committed"}`+"\n" ||
+			strings.Contains(got.Stderr, "--cluster-id") {
 			t.Errorf("backup diff %v: %+v, want exit code 1, only the sibling's key, and no hint at --cluster-id",
 				args, got)
 		}
@@ -146,17 +146,17 @@ func TestDiffFailsForOldDataOfNoAncestor(t *testing.T) {
 	held, _ := mustRestoreToNewDir(t, url, "--cluster-id", parent.clusterID)
 	open, _ := mustRestoreToNewDir(t, url, "--no-hold", parent.clusterID)
 
-	diff := func(args ...string) commandResult {
-		return program.run(t, nil, "", append([]string{"backup", "diff"}, args...)...)
+	diff := func(args ...string) Result {
+		return program.Run(t, nil, "", append([]string{"backup", "diff"}, args...)...)
 	}
 	const warning = "is not of the cluster that you restored from"
 	for _, dir := range []string{firstTry, held} {
-		diff(held, dir, "--for-import", "default").assertExitAndOutput(t, exitInternal, warning, parent.clusterID)
+		diff(held, dir, "--for-import", "default").AssertExitAndOutput(t, ExitInternal, warning, parent.clusterID)
 	}
 	for _, args := range [][]string{
 		{held, parentDir, "--for-import", "default"}, {open, open, "--for-import", "default"}, {held, firstTry},
 	} {
-		if got := diff(args...); got.code != exitOK || strings.Contains(got.stderr, warning) {
+		if got := diff(args...); got.Code != ExitOK || strings.Contains(got.Stderr, warning) {
 			t.Errorf("backup diff %v: %+v, want exit code 0, and no warning of the ancestry", args, got)
 		}
 	}
@@ -183,13 +183,13 @@ func TestDiffSuggestsTheFormerClusterIDIfNoNamespaceIsHeld(t *testing.T) {
 	n.commitKeyAndAwaitArchive("default", "mail-new")
 	n.stop()
 
-	diff := func(args ...string) commandResult {
-		return program.run(t, nil, "", append([]string{"backup", "diff", dataDir, url, noLastDecision, "--for-import", "refunds"}, args...)...)
+	diff := func(args ...string) Result {
+		return program.Run(t, nil, "", append([]string{"backup", "diff", dataDir, url, noLastDecision, "--for-import", "refunds"}, args...)...)
 	}
-	diff().assertExitAndOutput(t, exitInternal, "warning: this compares with cluster "+n.clusterID,
+	diff().AssertExitAndOutput(t, ExitInternal, "warning: this compares with cluster "+n.clusterID,
 		"again with --cluster-id "+former.clusterID, "to import: 0", "may lack keys that have run")
 	for id, want := range map[string]string{former.clusterID: `{"namespace":"refunds","key":"refund-0001","verdict":"committed"}` + "\n", n.clusterID: ""} {
-		if got := diff("--cluster-id", id); got.code != exitOK || got.stdout != want || strings.Contains(got.stderr, "warning") {
+		if got := diff("--cluster-id", id); got.Code != ExitOK || got.Stdout != want || strings.Contains(got.Stderr, "warning") {
 			t.Errorf("backup diff --cluster-id %s: %+v, want exit code 0, the output %q and no warning", id, got, want)
 		}
 	}
@@ -212,17 +212,17 @@ func TestDiffWarnsOfKeysWhoseTTLAnImportShortens(t *testing.T) {
 	former.stop()
 	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 
-	diff := func(args ...string) commandResult {
-		return program.run(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
+	diff := func(args ...string) Result {
+		return program.Run(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
 	}
 	for _, newer := range [][]string{{url, noLastDecision}, {formerDir}} {
-		diff(append(newer, "--for-import", "default")...).assertExitAndOutput(t, exitInternal, "warning: keys that could run again",
+		diff(append(newer, "--for-import", "default")...).AssertExitAndOutput(t, ExitInternal, "warning: keys that could run again",
 			`: 2, such as "invoices-12"`, "onced ns set default --ttl 960h", "forgotten too early")
 	}
 	n := startArchivingNode(t, dataDir, url)
 	raise(n)
 	n.stop()
-	diff(url, noLastDecision, "--for-import", "default").assertExitAndOutput(t, exitOK, "to import: 1")
+	diff(url, noLastDecision, "--for-import", "default").AssertExitAndOutput(t, ExitOK, "to import: 1")
 }
 
 func TestDiffWarnsThatSweptKeysCannotBeImported(t *testing.T) {
@@ -248,19 +248,19 @@ func TestDiffWarnsThatSweptKeysCannotBeImported(t *testing.T) {
 	late, _ := mustRestoreToNewDir(t, url)
 
 	const warning = "warning: no import carries the horizon"
-	diff := func(args ...string) commandResult {
-		return program.run(t, nil, "", append([]string{"backup", "diff"}, args...)...)
+	diff := func(args ...string) Result {
+		return program.Run(t, nil, "", append([]string{"backup", "diff"}, args...)...)
 	}
 	for _, args := range [][]string{{early, url, noLastDecision}, {early, formerDir}} {
 		diff(append(args, "--for-import", "shop")...).
-			assertExitAndOutput(t, exitInternal, warning, "back up and restore", "lacks removed keys")
+			AssertExitAndOutput(t, ExitInternal, warning, "back up and restore", "lacks removed keys")
 	}
-	for name, got := range map[string]commandResult{
+	for name, got := range map[string]Result{
 		"another namespace":    diff(early, formerDir, "--for-import", "default"),
 		"without --for-import": diff(early, formerDir),
 		"a later restore":      diff(late, url, noLastDecision, "--for-import", "shop"),
 	} {
-		if got.code != exitOK || strings.Contains(got.stderr, "warning") {
+		if got.Code != ExitOK || strings.Contains(got.Stderr, "warning") {
 			t.Errorf("%s: got %+v, want exit 0 and no warning", name, got)
 		}
 	}

@@ -51,7 +51,7 @@ type archivedInstanceSummary struct {
 	Needed   bool   `json:"needed,omitzero"` // it was left, but a restore needs it
 }
 
-func (a *app) inspectArchive(ctx context.Context, arg string, out outputFormat) error {
+func (a *App) inspectArchive(ctx context.Context, arg string, out OutputFormat) error {
 	from, clusters, err := openAndScanArchive(ctx, arg, restore.ScanNewest)
 	if err != nil {
 		return err
@@ -73,12 +73,12 @@ func (a *app) inspectArchive(ctx context.Context, arg string, out outputFormat) 
 		all = append(all, c)
 	}
 
-	if out.json {
-		return a.printJSON(map[string]any{"clusters": all})
+	if out.JSON {
+		return a.PrintJSON(map[string]any{"clusters": all})
 	}
 	for i, c := range all {
 		if i > 0 {
-			fmt.Fprintln(a.stdout)
+			fmt.Fprintln(a.Stdout)
 		}
 		if err := a.printArchivedCluster(c); err != nil {
 			return err
@@ -129,9 +129,9 @@ func gapsAsIndexPairs(gaps []restore.Gap) (pairs [][2]uint64) {
 	return pairs
 }
 
-func (a *app) printArchiveGaps(gaps [][2]uint64) {
+func (a *App) printArchiveGaps(gaps [][2]uint64) {
 	for _, gap := range gaps {
-		fmt.Fprintf(a.stdout,
+		fmt.Fprintf(a.Stdout,
 			"No segment has the entries %d to %d. A restore can end before them, or begin at a later base.\n",
 			gap[0], gap[1])
 	}
@@ -144,62 +144,62 @@ func formatRestorePointTime(p restore.Point) string {
 	return idem.Timestamp(p.Time.Std())
 }
 
-func (a *app) printArchivedCluster(c archivedClusterSummary) error {
+func (a *App) printArchivedCluster(c archivedClusterSummary) error {
 	if c.Index == 0 {
-		fmt.Fprintf(a.stdout, "cluster %s: it has no whole base, and cannot be restored; %s\n",
+		fmt.Fprintf(a.Stdout, "cluster %s: it has no whole base, and cannot be restored; %s\n",
 			c.ClusterID, backup.SizeText(c.Bytes))
 	} else {
-		fmt.Fprintf(a.stdout, "cluster %s: a restore reaches index %d, log time %s; %s\n",
+		fmt.Fprintf(a.Stdout, "cluster %s: a restore reaches index %d, log time %s; %s\n",
 			c.ClusterID, c.Index, c.Time, backup.SizeText(c.Bytes))
-		fmt.Fprintf(a.stdout, "The earliest --until is index %d, log time %s.\n", c.EarliestIndex, c.EarliestTime)
+		fmt.Fprintf(a.Stdout, "The earliest --until is index %d, log time %s.\n", c.EarliestIndex, c.EarliestTime)
 	}
 	if c.origin != "" {
-		fmt.Fprintf(a.stdout, "It was %s.\n", c.origin)
+		fmt.Fprintf(a.Stdout, "It was %s.\n", c.origin)
 	}
 
 	a.printArchiveGaps(c.Gaps)
 	if c.ListedAfter > 0 {
-		fmt.Fprintf(a.stdout, "Gaps, counts and sizes leave out the many segments before index %d. "+
+		fmt.Fprintf(a.Stdout, "Gaps, counts and sizes leave out the many segments before index %d. "+
 			"onced backup verify checks those too.\n", c.ListedAfter)
 	}
 	if c.Index > 0 && c.Index < c.LastIndex {
-		fmt.Fprintf(a.stdout,
+		fmt.Fprintf(a.Stdout,
 			"The archive goes on to index %d, but a restore never passes a gap: it needs --until %d.\n",
 			c.LastIndex, c.Index)
 	}
 	for _, fault := range c.Faults {
-		fmt.Fprintln(a.stdout, fault)
+		fmt.Fprintln(a.Stdout, fault)
 	}
 
 	lines := []string{"\nNODE\tINSTANCE\tBASES\tSEGMENTS\tSIZE\tLAST INDEX\tLAST LOG TIME"}
 	for _, in := range c.Instances {
 		lines = append(lines, fmt.Sprintf("%s\t%s\t%d\t%d\t%s\t%d\t%s",
-			orDash(in.NodeID), in.Instance, in.Bases, in.Segments, backup.SizeText(in.Bytes), in.Index, orDash(in.Time)))
+			OrDash(in.NodeID), in.Instance, in.Bases, in.Segments, backup.SizeText(in.Bytes), in.Index, OrDash(in.Time)))
 	}
-	if err := printTable(a.stdout, lines...); err != nil {
+	if err := PrintTable(a.Stdout, lines...); err != nil {
 		return err
 	}
 
 	for _, in := range c.Instances {
 		switch {
 		case in.Remove != "":
-			fmt.Fprintf(a.stdout, "\nInstance %s is no longer written. "+
+			fmt.Fprintf(a.Stdout, "\nInstance %s is no longer written. "+
 				"If its node was replaced or removed, nothing removes it. To do that:\n  %s\n",
 				in.Instance, in.Remove)
 		case in.Needed:
-			fmt.Fprintf(a.stdout, "\nInstance %s is no longer written, but keep it: a restore needs it.\n", in.Instance)
+			fmt.Fprintf(a.Stdout, "\nInstance %s is no longer written, but keep it: a restore needs it.\n", in.Instance)
 		}
 	}
 
 	if c.Remove == "" {
 		return nil
 	}
-	fmt.Fprintln(a.stdout, "\nThis cluster has written nothing for two hours, "+
+	fmt.Fprintln(a.Stdout, "\nThis cluster has written nothing for two hours, "+
 		"and the archive has a newer one, which may be a drill's. An idle cluster writes nothing either.")
 	if c.ImportFirst {
-		fmt.Fprintln(a.stdout, "It may have decisions that the others lack. Unless it was a drill, import first what ran there.")
+		fmt.Fprintln(a.Stdout, "It may have decisions that the others lack. Unless it was a drill, import first what ran there.")
 	}
-	fmt.Fprintf(a.stdout, "If it no longer runs, nothing removes it. When you need no restore of it any more:\n  %s\n", c.Remove)
+	fmt.Fprintf(a.Stdout, "If it no longer runs, nothing removes it. When you need no restore of it any more:\n  %s\n", c.Remove)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,7 +21,7 @@ type restoreFlags struct {
 	clusterID, until string
 	untilGiven       bool // an empty --until is a mistake, not the end of the archive
 	dryRun           bool
-	out              outputFormat
+	out              OutputFormat
 }
 
 // restoreSource is a backup or an archive.
@@ -28,7 +29,7 @@ type restoreSource interface {
 	restore(cluster.Reseed, cluster.Member) (cluster.NewCluster, error)
 	dryRun(cluster.Reseed, cluster.Member, cluster.RecordVisitor) error
 	// addToReport adds to the report what only this kind of source knows, and returns it as text.
-	addToReport(*app, *restoreReport) string
+	addToReport(*App, *restoreReport) string
 }
 
 // restoreReport is the JSON of a restore. Index, time and state hash are those that the
@@ -49,7 +50,7 @@ type restoreReport struct {
 	Namespaces []*backup.Namespace `json:"namespaces,omitempty"` // only in a dry run
 }
 
-func (a *app) backupRestoreCommand() *cobra.Command {
+func (a *App) backupRestoreCommand() *cobra.Command {
 	var flags restoreFlags
 	cmd := &cobra.Command{
 		Use:   "restore FILE|DIR|URL|-",
@@ -89,11 +90,11 @@ archive has the later entries.`,
 		"of a backup: restore it even if the node's archive can restore later keys")
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false,
 		"run all checks and show counts and samples, but change nothing; an archive needs the free space of a restore")
-	flags.out.addFlag(cmd)
+	flags.out.AddFlag(cmd)
 	return cmd
 }
 
-func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) error {
+func (a *App) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) error {
 	c, r, err := flags.loadNodeConfig(a, cmd)
 	if err != nil {
 		return err
@@ -101,8 +102,8 @@ func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) er
 	flags.untilGiven = cmd.Flag("until").Changed
 
 	textApp := a
-	if flags.out.json { // the notes on tokens and keys still matter
-		textApp = &app{stdin: a.stdin, stdout: a.stderr, stderr: a.stderr}
+	if flags.out.JSON { // the notes on tokens and keys still matter
+		textApp = &App{Stdin: a.Stdin, Stdout: a.Stderr, Stderr: a.Stderr}
 	}
 	from, done, err := textApp.openRestoreSource(cmd, arg, flags)
 	if err != nil {
@@ -117,14 +118,14 @@ func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) er
 	} else {
 		report, err = textApp.restoreAsNewCluster(cmd, r, flags, self, from)
 	}
-	if err != nil || !flags.out.json {
+	if err != nil || !flags.out.JSON {
 		return err
 	}
-	return a.printJSON(report)
+	return a.PrintJSON(report)
 }
 
 // openRestoreSource opens what an argument names. The caller must call done.
-func (a *app) openRestoreSource(
+func (a *App) openRestoreSource(
 	cmd *cobra.Command, arg string, flags *restoreFlags,
 ) (from restoreSource, done func(), err error) {
 	if isArchive(arg) {
@@ -145,7 +146,7 @@ func (a *app) openRestoreSource(
 	plain, err := backup.Unpack(file)
 	if err != nil {
 		_ = file.Close()
-		return nil, nil, &exitError{exitRefused, name + ": " + err.Error(), "nothing was changed"}
+		return nil, nil, &ExitError{ExitRefused, name + ": " + err.Error(), "nothing was changed"}
 	}
 	return backupRestoreSource{plain}, func() { _ = file.Close() }, nil
 }
@@ -161,24 +162,24 @@ func (s backupRestoreSource) dryRun(r cluster.Reseed, self cluster.Member, each 
 	return r.Rehearse(self, s.Reader, each)
 }
 
-func (backupRestoreSource) addToReport(*app, *restoreReport) string { return "" }
+func (backupRestoreSource) addToReport(*App, *restoreReport) string { return "" }
 
 func newRestoreReport(o cluster.Outline) restoreReport {
 	return restoreReport{FormerClusterID: o.ClusterID, NodeID: o.Self.ID, Index: o.Index, Time: idem.Timestamp(o.Time)}
 }
 
 // restoreAsNewCluster restores into the data directory, and prints the next steps.
-func (a *app) restoreAsNewCluster(
+func (a *App) restoreAsNewCluster(
 	cmd *cobra.Command, r cluster.Reseed, flags *restoreFlags, self cluster.Member, from restoreSource,
 ) (restoreReport, error) {
 	made, err := from.restore(r, self)
 	if err != nil {
-		return restoreReport{}, restoreOrRecoverRefusedError(err)
+		return restoreReport{}, RestoreOrRecoverRefusedError(err)
 	}
 	report := newRestoreReport(flags.checker.Outline)
 	report.ClusterID, report.StateHash = made.ID, formatStateHash(made.StateHash)
 	report.Held, report.UnknownAfter = made.Held, idem.Timestamp(made.UnknownAfter)
-	fmt.Fprintf(a.stdout,
+	fmt.Fprintf(a.Stdout,
 		"restored as a new cluster of one (%s): index %d, log time %s. Everything decided since is forgotten.\n%s",
 		made.NodeID, made.Index, idem.Timestamp(made.Time), from.addToReport(a, &report))
 	a.printRestoreSideEffects(&flags.restoreOrRecoverFlags)
@@ -186,27 +187,27 @@ func (a *app) restoreAsNewCluster(
 }
 
 // chooseNewestBackup returns the newest backup in a directory, and any other argument as it is.
-func (a *app) chooseNewestBackup(arg string) (string, error) {
+func (a *App) chooseNewestBackup(arg string) (string, error) {
 	info, err := os.Stat(arg)
 	if arg == "-" || err != nil || !info.IsDir() {
 		return arg, nil
 	}
 	file, err := backup.Newest(arg, func(path string, why error) {
-		fmt.Fprintf(a.stderr, "warning: skipping %s: %v\n", path, why)
+		fmt.Fprintf(a.Stderr, "warning: skipping %s: %v\n", path, why)
 	})
 	if err != nil {
-		return "", &exitError{
-			exitRefused,
+		return "", &ExitError{
+			ExitRefused,
 			err.Error(),
 			"nothing was changed; for an archive, name the directory that the nodes have in --archive",
 		}
 	}
-	fmt.Fprintf(a.stdout, "the newest intact backup is %s\n", file)
+	fmt.Fprintf(a.Stdout, "the newest intact backup is %s\n", file)
 	return file, nil
 }
 
 // dryRunRestore prints what a restore would do.
-func (a *app) dryRunRestore(
+func (a *App) dryRunRestore(
 	r cluster.Reseed, flags *restoreOrRecoverFlags, self cluster.Member, from restoreSource,
 ) (restoreReport, error) {
 	const samples = 3
@@ -219,45 +220,45 @@ func (a *app) dryRunRestore(
 			list = &ended
 		}
 		if len(*list) < samples {
-			*list = append(*list, record.Namespace+" "+quote(record.Key))
+			*list = append(*list, record.Namespace+" "+strconv.Quote(record.Key))
 		}
 	})
 	if err != nil {
-		return restoreReport{}, restoreOrRecoverRefusedError(err)
+		return restoreReport{}, RestoreOrRecoverRefusedError(err)
 	}
 
 	o := flags.checker.Outline
 	report := newRestoreReport(o)
 	report.DryRun, report.Namespaces = true, info.Namespaces
-	fmt.Fprintf(a.stdout, "would restore cluster %s as a new cluster of one (%s): index %d, log time %s; records: %s\n%s",
-		o.ClusterID, self.ID, o.Index, idem.Timestamp(o.Time), formatThousands(info.Records), from.addToReport(a, &report))
+	fmt.Fprintf(a.Stdout, "would restore cluster %s as a new cluster of one (%s): index %d, log time %s; records: %s\n%s",
+		o.ClusterID, self.ID, o.Index, idem.Timestamp(o.Time), FormatThousands(info.Records), from.addToReport(a, &report))
 	a.printRestoreSideEffects(flags)
 	if err := a.printBackupRecordCounts(&info); err != nil {
 		return report, err
 	}
 
-	fmt.Fprintln(a.stdout)
+	fmt.Fprintln(a.Stdout)
 	if len(kept) > 0 {
-		fmt.Fprintln(a.stdout, "Kept, for example:", strings.Join(kept, ", "))
+		fmt.Fprintln(a.Stdout, "Kept, for example:", strings.Join(kept, ", "))
 	}
 	if len(ended) > 0 {
-		fmt.Fprintln(a.stdout, "Past their retention, for example:", strings.Join(ended, ", "))
+		fmt.Fprintln(a.Stdout, "Past their retention, for example:", strings.Join(ended, ", "))
 	}
 
 	hold := "Every namespace would be held."
 	if r.NoHold != "" {
 		hold = "No namespace would be held: keys that ran since would run again."
 	}
-	_, err = fmt.Fprintln(a.stdout, hold, "Nothing was changed: to restore, leave out --dry-run.")
+	_, err = fmt.Fprintln(a.Stdout, hold, "Nothing was changed: to restore, leave out --dry-run.")
 	return report, err
 }
 
 // printRestoreSideEffects prints what a restore or a recovery does besides bringing records back.
-func (a *app) printRestoreSideEffects(flags *restoreOrRecoverFlags) {
+func (a *App) printRestoreSideEffects(flags *restoreOrRecoverFlags) {
 	checker := &flags.checker
 	o := checker.Outline
-	fmt.Fprintf(a.stdout, "Data directory: %s. Log time goes on at %s; records whose retention ends by then: %s.\n",
-		checker.Config.DataDir, idem.Timestamp(o.Continues), formatThousands(o.Ended))
+	fmt.Fprintf(a.Stdout, "Data directory: %s. Log time goes on at %s; records whose retention ends by then: %s.\n",
+		checker.Config.DataDir, idem.Timestamp(o.Continues), FormatThousands(o.Ended))
 	a.printTokensAndRedactions(flags)
 	a.printEncryptionAfterRestore(checker)
 }

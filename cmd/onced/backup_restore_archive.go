@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/internal/archive/restore"
@@ -17,12 +18,12 @@ type archiveRestoreSource struct {
 }
 
 // openArchiveSource opens the archive, and chooses the cluster that the flags name.
-func (a *app) openArchiveSource(ctx context.Context, arg string, flags *restoreFlags) (*archiveRestoreSource, error) {
+func (a *App) openArchiveSource(ctx context.Context, arg string, flags *restoreFlags) (*archiveRestoreSource, error) {
 	var until restore.Until
 	if flags.untilGiven {
 		var err error
 		if until, err = restore.ParseUntil(flags.until); err != nil {
-			return nil, usageErrorf("--until %s: %v", quote(flags.until), err)
+			return nil, UsageErrorf("--until %s: %v", strconv.Quote(flags.until), err)
 		}
 	}
 
@@ -36,20 +37,20 @@ func (a *app) openArchiveSource(ctx context.Context, arg string, flags *restoreF
 	}
 	c, err := restore.ChooseCluster(clusters, flags.clusterID, flags.checker.Family...)
 	if err != nil {
-		return nil, restoreOrRecoverRefusedError(err)
+		return nil, RestoreOrRecoverRefusedError(err)
 	}
 
 	if newest := clusters[0]; newest != c && !slices.Contains(flags.checker.Copies, newest.ID) {
-		fmt.Fprintf(a.stderr, "warning: cluster %s in this archive is newer, up to %v. "+
+		fmt.Fprintf(a.Stderr, "warning: cluster %s in this archive is newer, up to %v. "+
 			"If it has granted real keys, they are forgotten too\n", newest.ID, newest.End)
 	}
 	if until.Time > c.End.Time {
-		fmt.Fprintf(a.stderr, "warning: the archive ends at %v, before %v\n", c.End, until)
+		fmt.Fprintf(a.Stderr, "warning: the archive ends at %v, before %v\n", c.End, until)
 	}
 
 	flags.checker.SourceClusters = clusters
 	if err := flags.checker.WatchArchive(clusters); err != nil { // before the long part
-		return nil, restoreOrRecoverRefusedError(err)
+		return nil, RestoreOrRecoverRefusedError(err)
 	}
 
 	job := a.newRestoreJob(c)
@@ -67,12 +68,12 @@ func (s *archiveRestoreSource) dryRun(r cluster.Reseed, self cluster.Member, eac
 	return err
 }
 
-func (s *archiveRestoreSource) addToReport(a *app, report *restoreReport) string {
+func (s *archiveRestoreSource) addToReport(a *App, report *restoreReport) string {
 	for _, fault := range s.result.Faults {
-		fmt.Fprintf(a.stderr, "warning: %v; other objects were used\n", fault)
+		fmt.Fprintf(a.Stderr, "warning: %v; other objects were used\n", fault)
 	}
 	for _, difference := range s.result.Differences {
-		fmt.Fprintf(a.stderr, "warning: %s; another node's objects were used\n", difference)
+		fmt.Fprintf(a.Stderr, "warning: %s; another node's objects were used\n", difference)
 	}
 	report.StateHash = formatStateHash(s.result.StateHash)
 	report.BaseIndex, report.Segments = s.result.Base.Index, s.result.Segments

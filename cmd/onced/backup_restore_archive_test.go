@@ -30,19 +30,19 @@ import (
 func mustRestoreToNewDir(t *testing.T, args ...string) (dataDir string, report restoreReport) {
 	t.Helper()
 	dataDir = filepath.Join(t.TempDir(), "data")
-	got := program.run(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir, "-o", "json"}, args...)...)
-	if err := json.Unmarshal([]byte(got.stdout), &report); err != nil || got.code != exitOK {
+	got := program.Run(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir, "-o", "json"}, args...)...)
+	if err := json.Unmarshal([]byte(got.Stdout), &report); err != nil || got.Code != ExitOK {
 		t.Fatalf("backup restore %v: %+v (%v), want exit code 0 and a JSON report", args, got, err)
 	}
 	return dataDir, report
 }
 
 // mustFailToRestore runs a restore that must fail and leave nothing behind.
-func mustFailToRestore(t *testing.T, args ...string) commandResult {
+func mustFailToRestore(t *testing.T, args ...string) Result {
 	t.Helper()
 	dataDir := filepath.Join(t.TempDir(), "data")
-	got := program.run(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir}, args...)...)
-	if _, err := os.Stat(dataDir); err == nil || got.code == exitOK {
+	got := program.Run(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir}, args...)...)
+	if _, err := os.Stat(dataDir); err == nil || got.Code == ExitOK {
 		t.Errorf("backup restore %v: %+v, want a failure that leaves no data directory", args, got)
 	}
 	return got
@@ -56,11 +56,11 @@ func TestRestoreIsRefusedIfItsSourceIsStillWritten(t *testing.T) {
 	t.Parallel()
 	url := t.TempDir()
 	former := startArchivingNode(t, t.TempDir(), url)
-	a, flags := &app{stdout: io.Discard, stderr: io.Discard}, &restoreFlags{}
+	a, flags := &App{Stdout: io.Discard, Stderr: io.Discard}, &restoreFlags{}
 	flags.checker.Context, flags.checker.Clock = t.Context(), time.Now()
 	flags.checker.IgnoreRunning, flags.checker.Warn = true, func(string) {}
 	source, err := a.openArchiveSource(t.Context(), url, flags)
-	requireNoError(t, err)
+	RequireNoError(t, err)
 	former.commitKeyAndAwaitArchive("default", "during-0001")
 
 	r := newRestoreOrRecoverConfig(t.TempDir())
@@ -104,13 +104,13 @@ func TestRestoreToAnEarlierTimeKeepsRevocationsAndRedactions(t *testing.T) {
 		t.Helper()
 		dir := filepath.Join(t.TempDir(), "data")
 		args = append([]string{"backup", "restore", "--data-dir", dir, "--ignore-running"}, args...)
-		program.run(t, nil, backup, append(args, "--dry-run")...).assertExitAndOutput(t, exitOK, says...)
-		program.run(t, nil, backup, args...).assertExitAndOutput(t, exitOK, says...)
+		program.Run(t, nil, backup, append(args, "--dry-run")...).AssertExitAndOutput(t, ExitOK, says...)
+		program.Run(t, nil, backup, args...).AssertExitAndOutput(t, ExitOK, says...)
 
 		var saved strings.Builder
-		requireNoError(t, newRestoreOrRecoverConfig(dir).Backup(&saved))
+		RequireNoError(t, newRestoreOrRecoverConfig(dir).Backup(&saved))
 		m, err := fsm.ReadSnapshot(strings.NewReader(saved.String()), fsm.NewMemory())
-		requireNoError(t, err)
+		RequireNoError(t, err)
 		if list := m.Credentials().List(); len(list) != 1 || list[0].Name != wantToken || strings.Contains(saved.String(), "erika") {
 			t.Errorf("%v: tokens = %v, want only %s, and the response erased", args, list, wantToken)
 		}
@@ -122,7 +122,7 @@ func TestRestoreToAnEarlierTimeKeepsRevocationsAndRedactions(t *testing.T) {
 
 	from, _ := target.Open(url)
 	clusters, err := restore.Scan(t.Context(), from)
-	requireNoError(t, err)
+	RequireNoError(t, err)
 	job := restore.NewJob(clusters[0])
 	job.Until.Index = before.Index
 	var backup strings.Builder
@@ -132,13 +132,13 @@ func TestRestoreToAnEarlierTimeKeepsRevocationsAndRedactions(t *testing.T) {
 		_, err := view.WriteTo(&backup)
 		return err
 	})
-	requireNoError(t, err)
-	program.run(t, nil, backup.String(), "backup", "restore", "-", "--archive", url, "--data-dir", t.TempDir(), "--ignore-running").
-		assertExitAndOutput(t, exitRefused, "the archive is newer", "--ignore-newer-archive")
+	RequireNoError(t, err)
+	program.Run(t, nil, backup.String(), "backup", "restore", "-", "--archive", url, "--data-dir", t.TempDir(), "--ignore-running").
+		AssertExitAndOutput(t, ExitRefused, "the archive is newer", "--ignore-newer-archive")
 	check(backup.String(), []string{"-", "--archive", url, "--ignore-newer-archive"}, "admin", "revoked  laptop")
 
 	path, damaged := findSegmentWithIndex(t, url, last.Index)
-	requireNoError(t, os.Truncate(path, 20))
+	RequireNoError(t, os.Truncate(path, 20))
 	check("", until, "admin", fmt.Sprintf("without a gap only up to index %d,", damaged.Name().First-1))
 }
 
@@ -154,12 +154,12 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 	last := former.commitKeyAndAwaitArchive("default", "order-0002")
 	former.stop()
 
-	program.run(t, nil, "", "backup", "inspect", url).
-		assertExitAndOutput(t, exitOK, "cluster "+former.clusterID+": a restore reaches index ", "n1 ")
-	program.run(t, nil, "", "backup", "verify", url).assertExitAndOutput(t, exitOK, ": whole: cluster "+former.clusterID, "records: 3")
+	program.Run(t, nil, "", "backup", "inspect", url).
+		AssertExitAndOutput(t, ExitOK, "cluster "+former.clusterID+": a restore reaches index ", "n1 ")
+	program.Run(t, nil, "", "backup", "verify", url).AssertExitAndOutput(t, ExitOK, ": whole: cluster "+former.clusterID, "records: 3")
 	dry := filepath.Join(t.TempDir(), "data")
-	program.run(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").
-		assertExitAndOutput(t, exitOK, "records: 3", `default "order-0001"`)
+	program.Run(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").
+		AssertExitAndOutput(t, ExitOK, "records: 3", `default "order-0001"`)
 	if _, err := os.Stat(dry); err == nil {
 		t.Error("a dry run has left its directory")
 	}
@@ -168,7 +168,7 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 		t.Fatalf("restore: %+v, want cluster %s up to index %d, from 2 or more segments, unknown after its time",
 			report, former.clusterID, last.Index)
 	}
-	program.run(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).assertExitAndOutput(t, exitRefused, "is not empty")
+	program.Run(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).AssertExitAndOutput(t, ExitRefused, "is not empty")
 
 	successor := startArchivingNode(t, dataDir, url)
 	if successor.clusterID != report.ClusterID || successor.clusterID == former.clusterID {
@@ -186,27 +186,27 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 	successor.stop()
 
 	mustFailToRestore(t, url).
-		assertExitAndOutput(t, exitRefused, former.clusterID, successor.clusterID, "--cluster-id ID", "nothing was changed")
-	mustFailToRestore(t, url, "--cluster-id", "c0ffee").assertExitAndOutput(t, exitRefused, `no cluster "c0ffee"`, former.clusterID)
+		AssertExitAndOutput(t, ExitRefused, former.clusterID, successor.clusterID, "--cluster-id ID", "nothing was changed")
+	mustFailToRestore(t, url, "--cluster-id", "c0ffee").AssertExitAndOutput(t, ExitRefused, `no cluster "c0ffee"`, former.clusterID)
 	_, again := mustRestoreToNewDir(t, url, "--cluster-id", successor.clusterID)
 	if again.UnknownAfter != report.Time || again.Time <= report.Time {
 		t.Errorf("restore of a cluster that was still held: %+v, want a later time, and unknown after %s as before",
 			again, report.Time)
 	}
-	program.run(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.clusterID).
-		assertExitAndOutput(t, exitOK, "warning: cluster "+successor.clusterID+" in this archive is newer")
-	mustFailToRestore(t, url).assertExitAndOutput(t, exitRefused, "made from "+former.clusterID+" at index", "it has a base")
+	program.Run(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.clusterID).
+		AssertExitAndOutput(t, ExitOK, "warning: cluster "+successor.clusterID+" in this archive is newer")
+	mustFailToRestore(t, url).AssertExitAndOutput(t, ExitRefused, "made from "+former.clusterID+" at index", "it has a base")
 
 	wantInspect := func(words string, want bool) {
 		t.Helper()
-		r := program.run(t, nil, "", "backup", "inspect", url)
-		if strings.Contains(r.stdout, words) != want {
-			t.Errorf("backup inspect: want %q in the output: %t; got\n%s", words, want, r.stdout)
+		r := program.Run(t, nil, "", "backup", "inspect", url)
+		if strings.Contains(r.Stdout, words) != want {
+			t.Errorf("backup inspect: want %q in the output: %t; got\n%s", words, want, r.Stdout)
 		}
 	}
 	wantInspect("rm -r", false)
 	for _, path := range slices.Concat(archiveObjectPaths(t, url, archive.KindBase), archiveObjectPaths(t, url, archive.KindSegment)) {
-		requireNoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-history.InactiveAfter)))
+		RequireNoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-history.InactiveAfter)))
 	}
 	wantInspect("rm -r "+url+"/"+former.clusterID+"\n", true)
 	wantInspect("import first", false)
@@ -249,7 +249,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 	n.stop()
 	copyOfArchive := func(t *testing.T) string {
 		dir := t.TempDir()
-		requireNoError(t, os.CopyFS(dir, os.DirFS(whole)))
+		RequireNoError(t, os.CopyFS(dir, os.DirFS(whole)))
 		return dir
 	}
 
@@ -265,40 +265,40 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 			}
 		}
 		for _, until := range []string{"", "0", "yesterday", "2026-12-17T13:00:00"} {
-			mustFailToRestore(t, whole, "--until", until).assertExitAndOutput(t, exitUsage, "use an index, or a time with its zone")
+			mustFailToRestore(t, whole, "--until", until).AssertExitAndOutput(t, ExitUsage, "use an index, or a time with its zone")
 		}
 	})
 	t.Run("a directory inside the archive", func(t *testing.T) {
 		inside := filepath.Join(whole, n.clusterID)
-		mustFailToRestore(t, inside, "--until", "7").assertExitAndOutput(t, exitUsage, "--until is for an archive")
-		mustFailToRestore(t, inside).assertExitAndOutput(t, exitRefused, "that the nodes have in --archive")
-		program.run(t, nil, "", "backup", "verify", inside).assertExitAndOutput(t, exitInternal, "that the nodes have in --archive")
+		mustFailToRestore(t, inside, "--until", "7").AssertExitAndOutput(t, ExitUsage, "--until is for an archive")
+		mustFailToRestore(t, inside).AssertExitAndOutput(t, ExitRefused, "that the nodes have in --archive")
+		program.Run(t, nil, "", "backup", "verify", inside).AssertExitAndOutput(t, ExitInternal, "that the nodes have in --archive")
 	})
 	t.Run("the checks of a backup", func(t *testing.T) {
-		program.run(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).
-			assertExitAndOutput(t, exitOK, "LACK the keys 0000000000c0ffee", "the node is not ready", "onced ns open default ")
+		program.Run(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).
+			AssertExitAndOutput(t, ExitOK, "LACK the keys 0000000000c0ffee", "the node is not ready", "onced ns open default ")
 		for _, dryRun := range []string{"--dry-run=false", "--dry-run"} {
-			mustFailToRestore(t, whole, dryRun, "--no-hold", "beef").assertExitAndOutput(t, exitRefused, "of another cluster")
+			mustFailToRestore(t, whole, dryRun, "--no-hold", "beef").AssertExitAndOutput(t, ExitRefused, "of another cluster")
 			mustFailToRestore(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).
-				assertExitAndOutput(t, exitRefused, "--far-ahead")
+				AssertExitAndOutput(t, ExitRefused, "--far-ahead")
 		}
 	})
 	t.Run("a clock behind what --until leaves out", func(t *testing.T) {
 		dir := copyOfArchive(t)
 		_, s := findSegmentWithIndex(t, dir, mistake.Index)
 		later := archive.Name{Owner: s.Owner, Kind: archive.KindBase, Last: 1000, Time: s.Time.Add(time.Hour)}
-		requireNoError(t, os.WriteFile(filepath.Join(dir, later.String()), nil, 0o600))
-		mustFailToRestore(t, dir, "--until", fmt.Sprint(first.Index)).assertExitAndOutput(t, exitRefused, "set the clock first")
+		RequireNoError(t, os.WriteFile(filepath.Join(dir, later.String()), nil, 0o600))
+		mustFailToRestore(t, dir, "--until", fmt.Sprint(first.Index)).AssertExitAndOutput(t, ExitRefused, "set the clock first")
 	})
 	t.Run("a damaged segment", func(t *testing.T) {
 		dir := copyOfArchive(t)
 		path, s := findSegmentWithIndex(t, dir, second.Index)
-		requireNoError(t, os.Truncate(path, 20))
+		RequireNoError(t, os.Truncate(path, 20))
 		before := fmt.Sprint(s.Name().First - 1)
 		mustFailToRestore(t, dir).
-			assertExitAndOutput(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
-		program.run(t, nil, "", "backup", "verify", dir).
-			assertExitAndOutput(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
+			AssertExitAndOutput(t, ExitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
+		program.Run(t, nil, "", "backup", "verify", dir).
+			AssertExitAndOutput(t, ExitInternal, s.Name().String()+" is damaged", "is not whole")
 		mustRestoreToNewDir(t, dir, "--until", before)
 	})
 	t.Run("a lost end", func(t *testing.T) {
@@ -306,7 +306,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		last, s := findSegmentWithIndex(t, dir, first.Index)
 		for _, path := range archiveObjectPaths(t, dir, archive.KindSegment) {
 			if path > last {
-				requireNoError(t, os.Remove(path))
+				RequireNoError(t, os.Remove(path))
 			}
 		}
 		if _, report := mustRestoreToNewDir(t, dir); report.UnknownAfter != idem.Timestamp(s.Time.Std()) || len(report.Held) != 2 {
@@ -316,31 +316,31 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 	t.Run("a damaged file", func(t *testing.T) {
 		dir := copyOfArchive(t)
 		path := archiveObjectPaths(t, dir, archive.KindFile)[0]
-		requireNoError(t, os.WriteFile(path, []byte("other"), 0o600))
-		mustFailToRestore(t, dir).assertExitAndOutput(t, exitRefused, filepath.Base(path)+" is damaged", "nothing was changed")
+		RequireNoError(t, os.WriteFile(path, []byte("other"), 0o600))
+		mustFailToRestore(t, dir).AssertExitAndOutput(t, ExitRefused, filepath.Base(path)+" is damaged", "nothing was changed")
 	})
 	t.Run("a node with another state", func(t *testing.T) {
 		dir := copyOfArchive(t)
 		from, _ := target.Open(dir)
 		content, _ := os.ReadFile(archiveObjectPaths(t, dir, archive.KindBase)[0])
 		b, err := archive.DecodeBase(bytes.NewReader(content))
-		requireNoError(t, err)
+		RequireNoError(t, err)
 		_, s := findSegmentWithIndex(t, dir, b.Index+1)
 		own := filepath.Join(dir, s.ClusterID, s.Instance)
 		b.Instance, s.Instance, s.StateHash = "0", "0", 1 // it is tried first
 		for name, content := range map[archive.Name][]byte{b.Name(): b.Encode(), s.Name(): s.Encode()} {
-			requireNoError(t, from.Put(t.Context(), name.String(), bytes.NewReader(content), int64(len(content))))
+			RequireNoError(t, from.Put(t.Context(), name.String(), bytes.NewReader(content), int64(len(content))))
 		}
-		requireNoError(t, os.CopyFS(filepath.Join(dir, s.ClusterID, "0", "files"), os.DirFS(filepath.Join(own, "files"))))
+		RequireNoError(t, os.CopyFS(filepath.Join(dir, s.ClusterID, "0", "files"), os.DirFS(filepath.Join(own, "files"))))
 		dataDir := t.TempDir()
-		program.run(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).
-			assertExitAndOutput(t, exitOK, "another node's objects were used")
-		requireNoError(t, newRestoreOrRecoverConfig(dataDir).Backup(io.Discard))
+		program.Run(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).
+			AssertExitAndOutput(t, ExitOK, "another node's objects were used")
+		RequireNoError(t, newRestoreOrRecoverConfig(dataDir).Backup(io.Discard))
 	})
 	t.Run("an interruption", func(t *testing.T) {
 		from, _ := target.Open(whole)
 		clusters, err := restore.Scan(t.Context(), from)
-		requireNoError(t, err)
+		RequireNoError(t, err)
 		for _, at := range []restore.Step{restore.Fetching, restore.Replaying} {
 			ctx, cancel := context.WithCancel(t.Context())
 			job, dataDir := restore.NewJob(clusters[0]), t.TempDir()

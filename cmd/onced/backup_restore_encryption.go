@@ -10,7 +10,7 @@ import (
 )
 
 // printEncryptionAfterRestore says what a restore or a recovery does to encryption.
-func (a *app) printEncryptionAfterRestore(checker *server.RestoreChecker) {
+func (a *App) printEncryptionAfterRestore(checker *server.RestoreChecker) {
 	o := checker.Outline
 	ring, fault := checker.Config.Keyring()
 	current := cmp.Or(o.FirstEncryptionKey(ring.InFile()), o.EncryptionKey)
@@ -18,10 +18,10 @@ func (a *app) printEncryptionAfterRestore(checker *server.RestoreChecker) {
 		switch {
 		case ring == nil && fault == nil:
 		case o.Level < fsm.EncryptionLevel:
-			fmt.Fprintln(a.stdout, "Encryption is OFF in this data, whose feature level has none. "+
+			fmt.Fprintln(a.Stdout, "Encryption is OFF in this data, whose feature level has none. "+
 				"Before you open a namespace, run onced upgrade finish, and then: onced encryption activate")
 		default:
-			fmt.Fprintln(a.stdout, "Encryption is OFF in this data, and these settings have no key. "+
+			fmt.Fprintln(a.Stdout, "Encryption is OFF in this data, and these settings have no key. "+
 				"The node turns it on if its key file has a key at its first start.")
 		}
 		return
@@ -33,13 +33,13 @@ func (a *app) printEncryptionAfterRestore(checker *server.RestoreChecker) {
 			missing = append(missing, id.String())
 		}
 	}
-	fmt.Fprintf(a.stdout, "Encryption is on, with key %s.", current)
+	fmt.Fprintf(a.Stdout, "Encryption is on, with key %s.", current)
 	if len(missing) > 0 {
-		fmt.Fprintf(a.stdout, " These settings LACK the keys %s: add them to the key file. "+
+		fmt.Fprintf(a.Stdout, " These settings LACK the keys %s: add them to the key file. "+
 			"Without them no key runs again, but their responses are not replayed.", strings.Join(missing, ", "))
 	}
 	if !ring.Has(current) {
-		fmt.Fprintf(a.stdout, " Until it has key %s, the node is not ready, and grants no new key.", current)
+		fmt.Fprintf(a.Stdout, " Until it has key %s, the node is not ready, and grants no new key.", current)
 	}
-	fmt.Fprintln(a.stdout)
+	fmt.Fprintln(a.Stdout)
 }

@@ -22,33 +22,33 @@ func TestRestoreRefusesATimeBehindTheBackupOrFarAhead(t *testing.T) {
 		code  int
 		says  string
 	}{
-		{0, nil, exitOK, "ends by then: 0."},
-		{-400, nil, exitOK, "ends by then: 1."},
-		{0, []string{"--not-before", day(400)}, exitRefused, "could run again: 1\n"},
-		{0, []string{"--not-before", day(400), "--far-ahead"}, exitOK, "ends by then: 1."},
-		{9, nil, exitRefused, "set the clock first"},
-		{9, []string{"--not-before", day(10)}, exitOK, "ends by then: 0."},
+		{0, nil, ExitOK, "ends by then: 0."},
+		{-400, nil, ExitOK, "ends by then: 1."},
+		{0, []string{"--not-before", day(400)}, ExitRefused, "could run again: 1\n"},
+		{0, []string{"--not-before", day(400), "--far-ahead"}, ExitOK, "ends by then: 1."},
+		{9, nil, ExitRefused, "set the clock first"},
+		{9, []string{"--not-before", day(10)}, ExitOK, "ends by then: 0."},
 	} {
-		backup, dir := backupWithCommittedKey(t, time.Now().AddDate(0, 0, c.saved)), filepath.Join(t.TempDir(), "data")
+		backup, dir := BackupWithCommittedKey(t, time.Now().AddDate(0, 0, c.saved)), filepath.Join(t.TempDir(), "data")
 		args := append([]string{"backup", "restore", "-", "--data-dir", dir}, c.flags...)
-		dry := program.run(t, nil, backup, append(args, "--dry-run")...)
-		dry.assertExitAndOutput(t, c.code, c.says)
+		dry := program.Run(t, nil, backup, append(args, "--dry-run")...)
+		dry.AssertExitAndOutput(t, c.code, c.says)
 		if _, err := os.Stat(dir); err == nil {
 			t.Fatal("backup restore --dry-run has made the data directory")
 		}
 
 		began := time.Now().Unix()
-		program.run(t, nil, backup, args...).assertExitAndOutput(t, c.code, c.says)
-		if _, err := os.Stat(dir); (err == nil) != (c.code == exitOK) {
+		program.Run(t, nil, backup, args...).AssertExitAndOutput(t, c.code, c.says)
+		if _, err := os.Stat(dir); (err == nil) != (c.code == ExitOK) {
 			t.Errorf("backup restore %v: stat of the data directory = %v, want it to exist only after a success",
 				c.flags, err)
 		}
-		if c.code != exitOK {
+		if c.code != ExitOK {
 			continue
 		}
 
-		dry.assertExitAndOutput(t, exitOK, "records: 1", `default "order-0001"`)
-		program.run(t, nil, backup, append(args, "--dry-run")...).assertExitAndOutput(t, exitRefused, "is not empty")
+		dry.AssertExitAndOutput(t, ExitOK, "records: 1", `default "order-0001"`)
+		program.Run(t, nil, backup, append(args, "--dry-run")...).AssertExitAndOutput(t, ExitRefused, "is not empty")
 
 		var restored bytes.Buffer
 		if err := newRestoreOrRecoverConfig(dir).Backup(&restored); err != nil {
@@ -83,9 +83,9 @@ func TestRestorePrintsNextStepsForItsNamespaces(t *testing.T) {
 		Op: fsmpb.Op_OP_RESERVE, Namespace: "payments", Key: "order-0001",
 		RequestDigest: "sha256-0", AttemptId: "attempt-000000000001",
 	})
-	program.run(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").
-		assertExitAndOutput(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
-	program.run(t, nil, "", "backup", "diff", file, dir).assertExitAndOutput(t, exitOK, "order-0001")
+	program.Run(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").
+		AssertExitAndOutput(t, ExitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
+	program.Run(t, nil, "", "backup", "diff", file, dir).AssertExitAndOutput(t, ExitOK, "order-0001")
 }
 
 // After a jump of log time, the sweep has removed the keys that ran since the backup.
@@ -105,26 +105,26 @@ func TestDiffFailsIfTheOtherClustersLogTimeHasJumped(t *testing.T) {
 	old := savedAt(-48*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"})
 	nearly, jumped, later := savedAt(50*time.Minute), savedAt(721*time.Hour), savedAt(721*time.Hour+time.Minute)
 
-	diff := func(old, newer string) commandResult {
-		return program.run(t, nil, "", "backup", "diff", old, newer, "--for-import", "default")
+	diff := func(old, newer string) Result {
+		return program.Run(t, nil, "", "backup", "diff", old, newer, "--for-import", "default")
 	}
-	diff(old, jumped).assertExitAndOutput(t, exitInternal, "30 days ahead", "--until", "may lack keys")
-	diff(old, nearly).assertExitAndOutput(t, exitOK)
-	diff(jumped, later).assertExitAndOutput(t, exitOK)
-	program.run(t, nil, "", "backup", "diff", old, jumped).assertExitAndOutput(t, exitOK)
+	diff(old, jumped).AssertExitAndOutput(t, ExitInternal, "30 days ahead", "--until", "may lack keys")
+	diff(old, nearly).AssertExitAndOutput(t, ExitOK)
+	diff(jumped, later).AssertExitAndOutput(t, ExitOK)
+	program.Run(t, nil, "", "backup", "diff", old, jumped).AssertExitAndOutput(t, ExitOK)
 }
 
 func TestRestoreWarnsThatMembersMayHaveMoved(t *testing.T) {
 	t.Parallel()
-	restore := func(flags ...string) commandResult {
+	restore := func(flags ...string) Result {
 		args := append([]string{"backup", "restore", "-", "--data-dir", t.TempDir(), "--node-id", "n1"}, flags...)
-		return program.run(t, nil, backupWithCommittedKey(t, time.Now()), args...)
+		return program.Run(t, nil, BackupWithCommittedKey(t, time.Now()), args...)
 	}
 	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").
-		assertExitAndOutput(t, exitOK, "onced node add n2=", "if they have moved:")
+		AssertExitAndOutput(t, ExitOK, "onced node add n2=", "if they have moved:")
 	alone := restore()
-	alone.assertExitAndOutput(t, exitOK, "onced node add NAME=HOST")
-	if strings.Contains(alone.stdout, "moved") {
+	alone.AssertExitAndOutput(t, ExitOK, "onced node add NAME=HOST")
+	if strings.Contains(alone.Stdout, "moved") {
 		t.Errorf("restore of a single node: %+v, want no advice about nodes that have moved", alone)
 	}
 }
@@ -133,7 +133,7 @@ func TestRestoreAndRecoverSayThatRedactionsAreUndone(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	for _, command := range [][]string{{"backup", "restore", "-", "--dry-run"}, {"backup", "restore", "-"}, {"recover", "--gone", "none"}} {
-		got := program.run(t, nil, backupWithCommittedKey(t, time.Now()), append(command, "--data-dir", data)...)
-		got.assertExitAndOutput(t, exitOK, "Redactions made after the restored point are undone", "docs/security/erase.md")
+		got := program.Run(t, nil, BackupWithCommittedKey(t, time.Now()), append(command, "--data-dir", data)...)
+		got.AssertExitAndOutput(t, ExitOK, "Redactions made after the restored point are undone", "docs/security/erase.md")
 	}
 }

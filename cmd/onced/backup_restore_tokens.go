@@ -14,12 +14,12 @@ import (
 )
 
 // printTokensAndRedactions prints which API tokens and redactions the new cluster has.
-func (a *app) printTokensAndRedactions(flags *restoreOrRecoverFlags) {
+func (a *App) printTokensAndRedactions(flags *restoreOrRecoverFlags) {
 	o, later := flags.checker.Outline, flags.checker.Later
 	tokens, tokensAsOf, redactionsAsOf := o.Credentials, "then", "the restored point"
 	if later != nil {
 		a.printChangedTokens(later.ChangedCredentials(), flags.oldTokens)
-		fmt.Fprintf(a.stdout, "Later redactions that are repeated from the archive: %d.\n", later.Redactions())
+		fmt.Fprintf(a.Stdout, "Later redactions that are repeated from the archive: %d.\n", later.Redactions())
 		redactionsAsOf = idem.Timestamp(flags.checker.LaterKnownUpTo.Time.Std())
 		if !flags.oldTokens {
 			tokens, tokensAsOf = later.Credentials(), "at "+redactionsAsOf
@@ -35,26 +35,26 @@ func (a *app) printTokensAndRedactions(flags *restoreOrRecoverFlags) {
 		}
 	}
 	if len(names) > 0 {
-		fmt.Fprintf(a.stdout, "Tokens are as they were %s: %s. "+
+		fmt.Fprintf(a.Stdout, "Tokens are as they were %s: %s. "+
 			"One that was removed or rotated since WORKS AGAIN; check with: onced token ls\n",
-			tokensAsOf, joinUpToTenNames(names))
+			tokensAsOf, JoinUpToTenNames(names))
 	}
 	if admin != "" {
-		fmt.Fprintln(a.stdout, lostAdminTokenAdvice(flags.checker.Config, o.Self.ID, admin))
+		fmt.Fprintln(a.Stdout, lostAdminTokenAdvice(flags.checker.Config, o.Self.ID, admin))
 	}
-	fmt.Fprintf(a.stdout, "Redactions made after %s are undone, so those responses are back. "+
+	fmt.Fprintf(a.Stdout, "Redactions made after %s are undone, so those responses are back. "+
 		"To repeat them, see docs/security/erase.md\n", redactionsAsOf)
 }
 
 // printChangedTokens prints each token that the former cluster changed after the restored point.
-func (a *app) printChangedTokens(changes []fsm.CredentialChange, undone bool) {
+func (a *App) printChangedTokens(changes []fsm.CredentialChange, undone bool) {
 	switch {
 	case len(changes) == 0:
 		return
 	case undone:
-		fmt.Fprintln(a.stdout, "--old-tokens UNDOES these later changes of API tokens:")
+		fmt.Fprintln(a.Stdout, "--old-tokens UNDOES these later changes of API tokens:")
 	default:
-		fmt.Fprintln(a.stdout, "These later changes of API tokens are kept. If a thief made one, restore with --old-tokens instead:")
+		fmt.Fprintln(a.Stdout, "These later changes of API tokens are kept. If a thief made one, restore with --old-tokens instead:")
 	}
 
 	rights := func(c *fsm.Credential) string { return fsm.RoleName(c.Role) + " of " + strings.Join(c.Namespaces, ",") }
@@ -71,7 +71,7 @@ func (a *app) printChangedTokens(changes []fsm.CredentialChange, undone bool) {
 			lines = append(lines, "  replaced\t"+c.Name+"\t"+rights(c.After)+", was "+rights(c.Before))
 		}
 	}
-	_ = printTable(a.stdout, lines...)
+	_ = PrintTable(a.Stdout, lines...)
 }
 
 // lostAdminTokenAdvice says how the node's certificate, which counts as an admin, gets a new token.

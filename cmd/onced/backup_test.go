@@ -65,18 +65,18 @@ func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 
 	dir := t.TempDir()
 	file := filepath.Join(dir, "payments.onced")
-	save := func(to string) commandResult {
-		return program.run(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
+	save := func(to string) Result {
+		return program.Run(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
 	}
-	if got := save(file); got.code != exitOK || !strings.Contains(got.stdout, "saved: index 4, log time 2026-12-04T00:00:00.000Z, 4 records") {
+	if got := save(file); got.Code != ExitOK || !strings.Contains(got.Stdout, "saved: index 4, log time 2026-12-04T00:00:00.000Z, 4 records") {
 		t.Fatalf("backup save: %+v, want exit code 0, and index 4 with 4 records", got)
 	}
-	if got := save("-"); got.code != exitOK || got.stdout != string(whole) || !strings.Contains(got.stderr, "saved: index 4") {
+	if got := save("-"); got.Code != ExitOK || got.Stdout != string(whole) || !strings.Contains(got.Stderr, "saved: index 4") {
 		t.Errorf("backup save to stdout: exit code %d, %d of %d bytes, %q; want 0, the whole backup and its summary",
-			got.code, len(got.stdout), len(whole), got.stderr)
+			got.Code, len(got.Stdout), len(whole), got.Stderr)
 	}
 	if _, err := os.Stat("/dev/full"); err == nil {
-		if got := save("/dev/full"); got.code != exitInternal || !strings.Contains(got.stderr, "no space for the backup") {
+		if got := save("/dev/full"); got.Code != ExitInternal || !strings.Contains(got.Stderr, "no space for the backup") {
 			t.Errorf("backup save to a full disk: %+v, want exit code 1 and \"no space for the backup\"", got)
 		}
 	}
@@ -89,12 +89,12 @@ func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 	} {
 		for _, breaks = range []bool{false, true} {
 			sends = half
-			if got := save(file); got.code != exitInternal || !strings.Contains(got.stderr, "no file was written") {
+			if got := save(file); got.Code != ExitInternal || !strings.Contains(got.Stderr, "no file was written") {
 				t.Errorf("save of a damaged backup (%s): %+v, want exit code 1 and no file", what, got)
 			}
-			if got := save("-"); got.code != exitInternal || !strings.Contains(got.stderr, "discard it") {
+			if got := save("-"); got.Code != ExitInternal || !strings.Contains(got.Stderr, "discard it") {
 				t.Errorf("save of a damaged backup (%s) to stdout: exit code %d, %q; want 1 and \"discard it\"",
-					what, got.code, got.stderr)
+					what, got.Code, got.Stderr)
 			}
 		}
 
@@ -102,8 +102,8 @@ func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 		if err := os.WriteFile(bad, half, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := program.run(t, nil, "", "backup", "verify", bad, file); got.code != exitInternal || !strings.Contains(got.stdout, file+": whole: index 4") ||
-			!strings.Contains(got.stderr, bad+" is not a backup, or it is damaged") {
+		if got := program.Run(t, nil, "", "backup", "verify", bad, file); got.Code != ExitInternal || !strings.Contains(got.Stdout, file+": whole: index 4") ||
+			!strings.Contains(got.Stderr, bad+" is not a backup, or it is damaged") {
 			t.Errorf("verify of a damaged backup (%s) and a whole one: %+v, want exit code 1 and a result for each",
 				what, got)
 		}
@@ -136,10 +136,10 @@ func TestTruncatedBackupErrorPointsToTheNodesLogs(t *testing.T) {
 		}))
 		t.Cleanup(node.Close)
 		for _, to := range []string{"-", filepath.Join(t.TempDir(), "cut.onced")} {
-			got := program.run(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
-			if got.code != exitInternal || !strings.Contains(got.stderr, "search the nodes' logs") {
+			got := program.Run(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
+			if got.Code != ExitInternal || !strings.Contains(got.Stderr, "search the nodes' logs") {
 				t.Errorf("backup save cut after %d bytes to %s: exit code %d, %q; want 1 and a hint at the nodes' logs",
-					sent, to, got.code, got.stderr)
+					sent, to, got.Code, got.Stderr)
 			}
 		}
 	}
@@ -164,31 +164,31 @@ func TestBackupInspectAndDiffShowTheContents(t *testing.T) {
 		code int
 		says []string
 	}{
-		{[]string{"inspect", old}, exitOK, []string{
+		{[]string{"inspect", old}, ExitOK, []string{
 			"cluster c0ffee, feature level 1\n", "index 2, log time 2026-12-02T00:00:00.000Z, 2 records",
 			"OLDEST UNCERTAIN", "default",
 		}},
-		{[]string{"inspect", old, "-o", "json"}, exitOK, []string{`"clusterId":"c0ffee","index":2,`, `"records":{"pending":2}`}},
-		{[]string{"diff", old, next}, exitOK, []string{"order-0003", "order-0002"}},
-		{[]string{"diff", old, next, "-o", "json"}, exitOK, []string{
+		{[]string{"inspect", old, "-o", "json"}, ExitOK, []string{`"clusterId":"c0ffee","index":2,`, `"records":{"pending":2}`}},
+		{[]string{"diff", old, next}, ExitOK, []string{"order-0003", "order-0002"}},
+		{[]string{"diff", old, next, "-o", "json"}, ExitOK, []string{
 			`{"namespace":"default","key":"order-0002","status":"pending","at":"2026-12-03T00:00:00.000Z"}` + "\n",
 		}},
-		{[]string{"diff", next, old}, exitUsage, []string{"is older than"}},
-		{[]string{"diff", old, filepath.Join(dir, "none")}, exitNotFound, []string{"no such file"}},
-		{[]string{"inspect", filepath.Join(dir, "none")}, exitNotFound, []string{"no such file"}},
+		{[]string{"diff", next, old}, ExitUsage, []string{"is older than"}},
+		{[]string{"diff", old, filepath.Join(dir, "none")}, ExitNotFound, []string{"no such file"}},
+		{[]string{"inspect", filepath.Join(dir, "none")}, ExitNotFound, []string{"no such file"}},
 	} {
-		got := program.run(t, nil, "", append([]string{"backup"}, c.args...)...)
+		got := program.Run(t, nil, "", append([]string{"backup"}, c.args...)...)
 		for _, s := range c.says {
-			if got.code != c.code || !strings.Contains(got.stdout+got.stderr, s) {
+			if got.Code != c.code || !strings.Contains(got.Stdout+got.Stderr, s) {
 				t.Errorf("backup %v: %+v, want exit code %d and %q", c.args, got, c.code, s)
 			}
 		}
-		if strings.Contains(got.stdout, "order-0001") {
-			t.Errorf("backup %v lists order-0001, which has not changed: %s", c.args, got.stdout)
+		if strings.Contains(got.Stdout, "order-0001") {
+			t.Errorf("backup %v lists order-0001, which has not changed: %s", c.args, got.Stdout)
 		}
 	}
 
-	if got := program.run(t, nil, string(backupBytesWithOneKeyPerDay(t, 1)), "backup", "verify", "-"); got.code != exitOK {
+	if got := program.Run(t, nil, string(backupBytesWithOneKeyPerDay(t, 1)), "backup", "verify", "-"); got.Code != ExitOK {
 		t.Errorf("backup verify from stdin: %+v, want exit code 0", got)
 	}
 }
@@ -213,7 +213,7 @@ func TestBackupDownloadTimesOutOnlyWhenStalled(t *testing.T) {
 
 func TestBackupSaveWritesThroughPipesAndSymlinks(t *testing.T) {
 	t.Parallel()
-	whole := backupWithCommittedKey(t, time.Now())
+	whole := BackupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
 		_, _ = io.WriteString(w, whole)
@@ -221,8 +221,8 @@ func TestBackupSaveWritesThroughPipesAndSymlinks(t *testing.T) {
 	defer node.Close()
 
 	dir := t.TempDir() + "/"
-	save := func(name string) commandResult {
-		return program.run(t, nil, "", "backup", "save", dir+name, "--endpoints", node.URL)
+	save := func(name string) Result {
+		return program.Run(t, nil, "", "backup", "save", dir+name, "--endpoints", node.URL)
 	}
 	read := func(name string) string { b, _ := os.ReadFile(dir + name); return string(b) }
 	if err := syscall.Mkfifo(dir+"pipe", 0o600); err != nil {
@@ -237,22 +237,22 @@ func TestBackupSaveWritesThroughPipesAndSymlinks(t *testing.T) {
 	for _, name := range []string{"pipe", "to-pipe"} {
 		got := make(chan string, 1)
 		go func() { got <- read("pipe") }()
-		save(name).assertExitAndOutput(t, exitOK, "saved")
+		save(name).AssertExitAndOutput(t, ExitOK, "saved")
 		if info, err := os.Stat(dir + name); t.Failed() || err != nil || info.Mode().IsRegular() || nodetest.Receive(t, got) != whole {
 			t.Fatalf("%s was replaced, or its reader got no backup", name)
 		}
 	}
 
 	for range 2 { // the link's target is missing, and then there
-		save("latest").assertExitAndOutput(t, exitOK, "saved")
+		save("latest").AssertExitAndOutput(t, ExitOK, "saved")
 		if to, _ := os.Readlink(dir + "latest"); to != "monday" || read("monday") != whole {
 			t.Error("backup save did not write through the symbolic link")
 		}
 	}
 
-	save("").assertExitAndOutput(t, exitInternal, "is a directory")
-	save("loop").assertExitAndOutput(t, exitInternal, "symbolic links")
-	save("small.zst").assertExitAndOutput(t, exitOK, "1 record")
+	save("").AssertExitAndOutput(t, ExitInternal, "is a directory")
+	save("loop").AssertExitAndOutput(t, ExitInternal, "symbolic links")
+	save("small.zst").AssertExitAndOutput(t, ExitOK, "1 record")
 	if !strings.HasPrefix(read("small.zst"), "\x28\xb5\x2f\xfd") {
 		t.Error("small.zst is not compressed")
 	}
@@ -260,7 +260,7 @@ func TestBackupSaveWritesThroughPipesAndSymlinks(t *testing.T) {
 
 func TestCompressedBackupsAreRead(t *testing.T) {
 	t.Parallel()
-	plain, dir := backupWithCommittedKey(t, time.Now()), t.TempDir()
+	plain, dir := BackupWithCommittedKey(t, time.Now()), t.TempDir()
 	for name, packer := range map[string]func(io.Writer) io.WriteCloser{
 		"gzip": func(w io.Writer) io.WriteCloser { return gzip.NewWriter(w) },
 		"zstd": func(w io.Writer) io.WriteCloser { z, _ := zstd.NewWriter(w); return z },
@@ -274,15 +274,15 @@ func TestCompressedBackupsAreRead(t *testing.T) {
 		if err := os.WriteFile(file, b.Bytes(), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		program.run(t, nil, "", "backup", "verify", file).assertExitAndOutput(t, exitOK, "1 record")
-		program.run(t, nil, b.String(), "backup", "diff", "-", file).assertExitAndOutput(t, exitOK, "NAMESPACE")
-		program.run(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").
-			assertExitAndOutput(t, exitRefused, "damaged")
-		program.run(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").assertExitAndOutput(t, exitOK, "restored")
+		program.Run(t, nil, "", "backup", "verify", file).AssertExitAndOutput(t, ExitOK, "1 record")
+		program.Run(t, nil, b.String(), "backup", "diff", "-", file).AssertExitAndOutput(t, ExitOK, "NAMESPACE")
+		program.Run(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").
+			AssertExitAndOutput(t, ExitRefused, "damaged")
+		program.Run(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").AssertExitAndOutput(t, ExitOK, "restored")
 	}
-	got := program.run(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")
-	got.assertExitAndOutput(t, exitInternal, "age --decrypt")
-	if strings.Contains(got.stderr, "older") {
-		t.Errorf("backup verify of an encrypted file: %q, want no advice to use an older backup", got.stderr)
+	got := program.Run(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")
+	got.AssertExitAndOutput(t, ExitInternal, "age --decrypt")
+	if strings.Contains(got.Stderr, "older") {
+		t.Errorf("backup verify of an encrypted file: %q, want no advice to use an older backup", got.Stderr)
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 type backupVerifyFlags struct {
 	clusterID, workDir string
-	out                outputFormat
+	out                OutputFormat
 }
 
 // archiveVerifyResult is what verify says about one cluster of an archive.
@@ -31,7 +31,7 @@ type archiveVerifyResult struct {
 }
 
 // verifyArchive verifies each cluster of an archive, or the one that the flags name.
-func (a *app) verifyArchive(ctx context.Context, arg string, flags *backupVerifyFlags) error {
+func (a *App) verifyArchive(ctx context.Context, arg string, flags *backupVerifyFlags) error {
 	from, clusters, err := a.scanArchive(ctx, arg)
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (a *app) verifyArchive(ctx context.Context, arg string, flags *backupVerify
 
 	work, err := os.MkdirTemp(flags.workDir, "onced-verify-")
 	if err != nil {
-		return &exitError{exitInternal, "no directory for the trial restore: " + err.Error(), "name one with --work-dir"}
+		return &ExitError{ExitInternal, "no directory for the trial restore: " + err.Error(), "name one with --work-dir"}
 	}
 	defer os.RemoveAll(work)
 
@@ -69,8 +69,8 @@ func (a *app) verifyArchive(ctx context.Context, arg string, flags *backupVerify
 	}
 
 	if len(bad) > 0 {
-		return &exitError{
-			exitInternal,
+		return &ExitError{
+			ExitInternal,
 			fmt.Sprintf("%s: the archive of cluster %s is not whole", from, strings.Join(bad, ", ")),
 			"",
 		}
@@ -80,7 +80,7 @@ func (a *app) verifyArchive(ctx context.Context, arg string, flags *backupVerify
 
 // verifyArchivedCluster makes a trial restore in work, and then reads all other objects. The restore
 // comes first, because nodes may remove old objects meanwhile.
-func (a *app) verifyArchivedCluster(ctx context.Context, c *restore.Cluster, work string) (archiveVerifyResult, error) {
+func (a *App) verifyArchivedCluster(ctx context.Context, c *restore.Cluster, work string) (archiveVerifyResult, error) {
 	v := archiveVerifyResult{ClusterID: c.ID, Gaps: gapsAsIndexPairs(c.Gaps())}
 	job := a.newRestoreJob(c)
 	got, err := newRestoreOrRecoverConfig(work).TryArchive(ctx, job, func(*fsm.Machine) error { return nil })
@@ -103,23 +103,23 @@ func (a *app) verifyArchivedCluster(ctx context.Context, c *restore.Cluster, wor
 	return v, err
 }
 
-func (a *app) printArchiveVerifyResult(name string, v archiveVerifyResult, out outputFormat) (err error) {
-	if out.json {
-		return a.printJSON(v)
+func (a *App) printArchiveVerifyResult(name string, v archiveVerifyResult, out OutputFormat) (err error) {
+	if out.JSON {
+		return a.PrintJSON(v)
 	}
 	for _, fault := range v.Faults {
-		fmt.Fprintln(a.stdout, fault)
+		fmt.Fprintln(a.Stdout, fault)
 	}
 	a.printArchiveGaps(v.Gaps)
 	state := fmt.Sprintf("cluster %s, index %d, log time %s, state hash %s, records: %s",
-		v.ClusterID, v.Index, v.Time, v.StateHash, formatThousands(v.Records))
+		v.ClusterID, v.Index, v.Time, v.StateHash, FormatThousands(v.Records))
 	switch {
 	case v.Whole:
-		_, err = fmt.Fprintf(a.stdout, "%s: whole: %s\n", name, state)
+		_, err = fmt.Fprintf(a.Stdout, "%s: whole: %s\n", name, state)
 	case v.Refusal == "":
-		_, err = fmt.Fprintf(a.stdout, "%s: damaged, but a restore works with other objects: %s\n", name, state)
+		_, err = fmt.Fprintf(a.Stdout, "%s: damaged, but a restore works with other objects: %s\n", name, state)
 	default:
-		_, err = fmt.Fprintf(a.stdout, "%s: a restore of cluster %s is refused: %s\n", name, v.ClusterID, v.Refusal)
+		_, err = fmt.Fprintf(a.Stdout, "%s: a restore of cluster %s is refused: %s\n", name, v.ClusterID, v.Refusal)
 	}
 	return err
 }

@@ -60,10 +60,10 @@ func newFakeBenchNode(t *testing.T, status int, body string) *fakeBenchNode {
 func (n *fakeBenchNode) receivedAnyCall() bool { return n.calls.Load() > 0 }
 
 // rerunBenchLongerUntil returns the first run of onced bench that was long enough for the mock.
-func (n *fakeBenchNode) rerunBenchLongerUntil(t *testing.T, enough func() bool, args ...string) (got commandResult) {
+func (n *fakeBenchNode) rerunBenchLongerUntil(t *testing.T, enough func() bool, args ...string) (got Result) {
 	t.Helper()
 	for length := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
-		got = program.run(t, nil, "", slices.Concat([]string{"bench"}, args, []string{
+		got = program.Run(t, nil, "", slices.Concat([]string{"bench"}, args, []string{
 			"--endpoints", n.url, "--clients", "4", "--for", length.String(), "--warmup", "0s",
 		})...)
 		if enough() {
@@ -79,12 +79,12 @@ func TestBenchFailsOnADoubleGrant(t *testing.T) {
 	const grant = `{"outcome":"reserved","token":"12345"}`
 	node := newFakeBenchNode(t, http.StatusCreated, grant)
 	got := node.rerunBenchLongerUntil(t, node.keyReservedTwice.Load, "storm", "--slo", "p50<10s")
-	if got.code != exitInternal || !strings.Contains(got.stderr, "safety violation") || !strings.Contains(got.stdout, "granted_again") {
+	if got.Code != ExitInternal || !strings.Contains(got.Stderr, "safety violation") || !strings.Contains(got.Stdout, "granted_again") {
 		t.Errorf("bench storm with a key granted twice: %+v, want exit code 1 and a safety violation", got)
 	}
 	node = newFakeBenchNode(t, http.StatusCreated, grant)
-	if got := node.rerunBenchLongerUntil(t, node.keyReservedTwice.Load, "storm", "-o", "json"); got.code != exitInternal ||
-		strings.Contains(got.stdout, `"doubleGrants":0`) {
+	if got := node.rerunBenchLongerUntil(t, node.keyReservedTwice.Load, "storm", "-o", "json"); got.Code != ExitInternal ||
+		strings.Contains(got.Stdout, `"doubleGrants":0`) {
 		t.Errorf("bench storm as JSON with a key granted twice: %+v, want exit code 1 and doubleGrants above 0", got)
 	}
 }
@@ -100,14 +100,14 @@ func TestBenchExitCodeSaysWhyAllCallsFailed(t *testing.T) {
 		code     int
 		in       string
 	}{
-		{"reserve", 503, unavailable, exitUnavailable, "idempotency_unavailable"},
-		{"reserve", 429, denied, exitDenied, "quota_exceeded"},
-		{"replay", 503, unavailable, exitUnavailable, "after 0 of 10000 keys"}, // while keys are made
-		{"reserve", 0, "", exitUnavailable, "no call got a response"},
+		{"reserve", 503, unavailable, ExitUnavailable, "idempotency_unavailable"},
+		{"reserve", 429, denied, ExitDenied, "quota_exceeded"},
+		{"replay", 503, unavailable, ExitUnavailable, "after 0 of 10000 keys"}, // while keys are made
+		{"reserve", 0, "", ExitUnavailable, "no call got a response"},
 	} {
 		node := newFakeBenchNode(t, c.status, c.body)
-		if got := node.rerunBenchLongerUntil(t, node.receivedAnyCall, c.workload); got.code != c.code ||
-			!strings.Contains(got.stderr, c.in) {
+		if got := node.rerunBenchLongerUntil(t, node.receivedAnyCall, c.workload); got.Code != c.code ||
+			!strings.Contains(got.Stderr, c.in) {
 			t.Errorf("bench %s whose calls all fail: %+v, want exit code %d and %q", c.workload, got, c.code, c.in)
 		}
 	}
@@ -120,12 +120,12 @@ func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	defer cancel()
 	var stdout, stderr testio.Buffer
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
+	a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr}
 	done := make(chan int, 1)
 	go func() {
-		done <- a.run(ctx, program, "bench", "reserve", "--endpoints", node.url, "--for", "1h", "--warmup", "0s", "-o", "json", "--clients", "2")
+		done <- a.Run(ctx, program, "bench", "reserve", "--endpoints", node.url, "--for", "1h", "--warmup", "0s", "-o", "json", "--clients", "2")
 	}()
-	waitUntilNoError(t, "bench has made 10 calls", func() error {
+	WaitUntilNoError(t, "bench has made 10 calls", func() error {
 		if n := node.calls.Load(); n < 10 {
 			return fmt.Errorf("%d calls", n)
 		}
@@ -134,10 +134,10 @@ func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 	cancel()
 	select {
 	case code := <-done:
-		if code != exitInterrupted || !strings.Contains(stderr.String(), "the results are partial") ||
+		if code != ExitInterrupted || !strings.Contains(stderr.String(), "the results are partial") ||
 			!strings.HasPrefix(stdout.String(), `{"workload":"reserve"`) {
 			t.Errorf("interrupted bench: exit code %d, want %d and partial results:\n%s%s",
-				code, exitInterrupted, stdout.String(), stderr.String())
+				code, ExitInterrupted, stdout.String(), stderr.String())
 		}
 	case <-time.After(nodetest.WaitLimit):
 		t.Fatal("bench does not end after Ctrl-C")
@@ -166,10 +166,10 @@ func TestBenchPrintsOneProgressLineASecond(t *testing.T) {
 	if w.String() != want {
 		t.Errorf("bench printed the progress\n%swant\n%s", w.String(), want)
 	}
-	if f, err := os.CreateTemp(t.TempDir(), ""); err != nil || isTerminal(f) || isTerminal(&w) {
+	if f, err := os.CreateTemp(t.TempDir(), ""); err != nil || IsTerminal(f) || IsTerminal(&w) {
 		t.Errorf("isTerminal is true for a file or a buffer, want false (error: %v)", err)
 	}
-	if null, err := os.Open(os.DevNull); err != nil || isTerminal(null) {
+	if null, err := os.Open(os.DevNull); err != nil || IsTerminal(null) {
 		t.Errorf("isTerminal is true for %s, want false (error: %v)", os.DevNull, err)
 	} else {
 		null.Close()

@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/internal/apicall"
 )
 
-func (a *app) checkCommand() *cobra.Command {
+func (a *App) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check the health of a node, for containers and scripts",
@@ -25,7 +25,7 @@ not ready, and restarting it does not help.
 stop checks that the cluster can do without a node, and has the usual exit codes.`,
 		Example: "  onced check ready --endpoints http://127.0.0.1:4747\n  onced check live",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    showHelpOrRejectSubcommand,
+		RunE:    ShowHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(
 		a.healthCheckCommand("ready", "/readyz?verbose", "Check that the node can serve requests."),
@@ -35,8 +35,8 @@ stop checks that the cluster can do without a node, and has the usual exit codes
 	return cmd
 }
 
-func (a *app) healthCheckCommand(name, path, short string) *cobra.Command {
-	var client apiClient
+func (a *App) healthCheckCommand(name, path, short string) *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:   name,
 		Short: short + " Exit code 0 or 3",
@@ -46,7 +46,7 @@ pass: to check one node, give only its endpoint.`,
 			"  HEALTHCHECK CMD [\"onced\", \"check\", \"" + name + "\"]",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			caller, err := client.newCaller(a)
+			caller, err := client.NewCaller(a)
 			if err != nil {
 				return err
 			}
@@ -60,8 +60,8 @@ pass: to check one node, give only its endpoint.`,
 				}
 			}
 
-			if client.out.json {
-				if err := a.printJSON(struct {
+			if client.Out.JSON {
+				if err := a.PrintJSON(struct {
 					Nodes []healthCheckResult `json:"nodes"`
 				}{results}); err != nil {
 					return err
@@ -70,14 +70,14 @@ pass: to check one node, give only its endpoint.`,
 				a.printHealthChecks(name, results)
 			}
 			if firstFailure != "" {
-				return &exitError{exitUnavailable, firstFailure, ""}
+				return &ExitError{ExitUnavailable, firstFailure, ""}
 			}
 			return nil
 		},
 	}
 
 	cmd.Flags().SortFlags = false
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
@@ -98,7 +98,7 @@ func checkNodeHealth(ctx context.Context, caller apicall.SinglePassCaller, endpo
 		r, err = caller.SendTo(ctx, endpoint, &apicall.Request{Method: "GET", Path: brief}) // the short form needs no credentials
 	}
 	if err != nil {
-		result.Detail = fmt.Sprintf("no response: %v", rootCause(err))
+		result.Detail = fmt.Sprintf("no response: %v", RootCause(err))
 		return result
 	}
 	var body struct {
@@ -117,7 +117,7 @@ func checkNodeHealth(ctx context.Context, caller apicall.SinglePassCaller, endpo
 	return result
 }
 
-func (a *app) printHealthChecks(name string, results []healthCheckResult) {
+func (a *App) printHealthChecks(name string, results []healthCheckResult) {
 	for _, r := range results {
 		state := name
 		if !r.OK {
@@ -131,6 +131,6 @@ func (a *app) printHealthChecks(name string, results []healthCheckResult) {
 			}
 			lines = append(lines, line)
 		}
-		printTable(a.stdout, lines...)
+		PrintTable(a.Stdout, lines...)
 	}
 }

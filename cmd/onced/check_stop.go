@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) checkSafeToStopCommand() *cobra.Command {
-	var client apiClient
+func (a *App) checkSafeToStopCommand() *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:   "stop NODE",
 		Short: "Check that the cluster can do without a node. It changes nothing",
@@ -18,20 +18,20 @@ code is 0 if the node may be stopped; otherwise the error says why not.
 A node that does not count, because it is behind or its disk is nearly full, may be
 stopped while the others can still commit.`,
 		Example: "  onced check stop n2 && systemctl restart onced",
-		Args:    requireOneNodeArg,
+		Args:    RequireOneNodeArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster/maintenance?"+url.Values{"node": args}.Encode(), nil, 0)
+			r, err := client.Do(cmd.Context(), a, "GET", "/v1/cluster/maintenance?"+url.Values{"node": args}.Encode(), nil, 0)
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "check stop"}, client.out)
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "check stop"}, client.Out)
 			}
-			if client.out.json {
-				return a.printRawResponse(r)
+			if client.Out.JSON {
+				return a.PrintRawResponse(r)
 			}
-			_, err = fmt.Fprintln(a.stdout, args[0], "may be stopped")
+			_, err = fmt.Fprintln(a.Stdout, args[0], "may be stopped")
 			return err
 		},
 	}
 	cmd.Flags().SortFlags = false
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// wallClock returns a wall clock that is shifted by the number of seconds in the file
+// WallClock returns a wall clock that is shifted by the number of seconds in the file
 // that CHAOS_CLOCK_FILE names. The file is read every 20 ms.
-func wallClock() func() time.Time {
+func WallClock() func() time.Time {
 	path := os.Getenv("CHAOS_CLOCK_FILE")
 	if path == "" {
 		return time.Now
@@ -37,8 +37,8 @@ func wallClock() func() time.Time {
 	return func() time.Time { return time.Now().Add(time.Duration(seconds.Load()) * time.Second) }
 }
 
-// uptimeClock returns a clock that begins at the duration in CHAOS_UPTIME, or else the machine's uptime.
-func uptimeClock() func() time.Duration {
+// UptimeClock returns a clock that begins at the duration in CHAOS_UPTIME, or else the machine's uptime.
+func UptimeClock() func() time.Duration {
 	atStart, err := time.ParseDuration(os.Getenv("CHAOS_UPTIME"))
 	if err != nil {
 		return machineUptime()

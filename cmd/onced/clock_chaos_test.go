@@ -14,7 +14,7 @@ import (
 func TestChaosClockFileShiftsTheWallClock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "offset")
 	t.Setenv("CHAOS_CLOCK_FILE", file)
-	wall := wallClock()
+	wall := WallClock()
 	for _, seconds := range []string{"0", "86400", "-86400"} {
 		if err := os.WriteFile(file, []byte(seconds+"\n"), 0o600); err != nil {
 			t.Fatal(err)
@@ -34,7 +34,7 @@ func TestChaosClockFileShiftsTheWallClock(t *testing.T) {
 
 func TestChaosUptimeReplacesThatOfTheMachine(t *testing.T) {
 	t.Setenv("CHAOS_UPTIME", "100000h")
-	if got := uptimeClock()() - 100000*time.Hour; got < 0 || got > nodetest.WaitLimit {
+	if got := UptimeClock()() - 100000*time.Hour; got < 0 || got > nodetest.WaitLimit {
 		t.Errorf("the uptime is %v more than CHAOS_UPTIME, want just the time since the start", got)
 	}
 }

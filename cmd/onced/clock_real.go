@@ -4,8 +4,8 @@ package main
 
 import "time"
 
-// wallClock returns the wall clock of the node.
-func wallClock() func() time.Time { return time.Now }
+// WallClock returns the wall clock of the node.
+func WallClock() func() time.Time { return time.Now }
 
-// uptimeClock returns what tells the node for how long its machine has been up.
-func uptimeClock() func() time.Duration { return machineUptime() }
+// UptimeClock returns what tells the node for how long its machine has been up.
+func UptimeClock() func() time.Duration { return machineUptime() }

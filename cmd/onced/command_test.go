@@ -12,53 +12,53 @@ import (
 	"github.com/onced/onced/internal/lab/testio"
 )
 
-// testProgram builds the tree of commands that a test runs.
-type testProgram func(*app) *cobra.Command
+// Program builds the tree of commands that a test runs.
+type Program func(*App) *cobra.Command
 
-// commandResult is one command line with its exit code and output.
-type commandResult struct {
-	command        string // for failure messages
-	code           int
-	stdout, stderr string
+// Result is one command line with its exit code and output.
+type Result struct {
+	Command        string // for failure messages
+	Code           int
+	Stdout, Stderr string
 }
 
-// run runs one command line in this process.
-func (program testProgram) run(t *testing.T, environ []string, stdin string, args ...string) commandResult {
+// Run runs one command line in this process.
+func (program Program) Run(t *testing.T, environ []string, stdin string, args ...string) Result {
 	t.Helper()
 	var stdout, stderr testio.Buffer
-	a := &app{stdin: strings.NewReader(stdin), stdout: &stdout, stderr: &stderr, environ: environ}
-	code := a.run(context.WithoutCancel(t.Context()), program, args...)
-	return commandResult{"onced " + strings.Join(args, " "), code, stdout.String(), stderr.String()}
+	a := &App{Stdin: strings.NewReader(stdin), Stdout: &stdout, Stderr: &stderr, Environ: environ}
+	code := a.Run(context.WithoutCancel(t.Context()), program, args...)
+	return Result{"onced " + strings.Join(args, " "), code, stdout.String(), stderr.String()}
 }
 
-// awaitProcessResult is run for a command in a process of its own, which has started already.
-func awaitProcessResult(p *nodetest.Process) commandResult {
+// AwaitProcessResult is run for a command in a process of its own, which has started already.
+func AwaitProcessResult(p *nodetest.Process) Result {
 	code := p.WaitForExit()
-	return commandResult{strings.Join(p.Cmd.Args, " "), code, p.Stdout.String(), p.Stderr.String()}
+	return Result{strings.Join(p.Cmd.Args, " "), code, p.Stdout.String(), p.Stderr.String()}
 }
 
-// assertExitAndOutput checks the exit code, and that the output has each of the texts.
-func (r commandResult) assertExitAndOutput(t *testing.T, code int, says ...string) {
+// AssertExitAndOutput checks the exit code, and that the output has each of the texts.
+func (r Result) AssertExitAndOutput(t *testing.T, code int, says ...string) {
 	t.Helper()
-	if r.code != code {
+	if r.Code != code {
 		t.Errorf("the command ended with %+v, want exit code %d", r, code)
 	}
 	for _, s := range says {
-		if !strings.Contains(r.stdout+r.stderr, s) {
+		if !strings.Contains(r.Stdout+r.Stderr, s) {
 			t.Errorf("the command ended with %+v, want %q in its output", r, s)
 		}
 	}
 }
 
-func requireNoError(t *testing.T, err error) {
+func RequireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// waitUntilNoError polls until f gives nil.
-func waitUntilNoError(t testing.TB, what string, f func() error) {
+// WaitUntilNoError polls until f gives nil.
+func WaitUntilNoError(t testing.TB, what string, f func() error) {
 	t.Helper()
 	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 20*time.Second)
 	defer cancel()

@@ -20,7 +20,7 @@ import (
 	"github.com/onced/onced/internal/textfile"
 )
 
-const archiveVariable = "ONCED_ARCHIVE"
+const ArchiveVariable = "ONCED_ARCHIVE"
 
 var (
 	// s3VariablePattern matches the variables that the S3 client reads from the process.
@@ -29,29 +29,29 @@ var (
 	archiveEnvLinePattern = regexp.MustCompile(`^\s*($|[#;]|\w+\s*=)`)
 )
 
-func archiveEnvBeside(configFile string) string {
+func ArchiveEnvBeside(configFile string) string {
 	return filepath.Join(filepath.Dir(configFile), clusterdir.ArchiveFile)
 }
 
-// loadArchiveEnv adds the variables of the archive.env beside a node's settings to the environment, as the
+// LoadArchiveEnv adds the variables of the archive.env beside a node's settings to the environment, as the
 // systemd unit does. If a flag or a variable names another archive, or none, the file does not apply.
-func (a *app) loadArchiveEnv(cmd *cobra.Command, configFile string) error {
+func (a *App) LoadArchiveEnv(cmd *cobra.Command, configFile string) error {
 	if configFile == "" {
 		return nil
 	}
-	file := archiveEnvBeside(configFile)
-	variables, err := readArchiveEnv(file)
+	file := ArchiveEnvBeside(configFile)
+	variables, err := ReadArchiveEnv(file)
 
-	given := a.getenv(archiveVariable)
+	given := a.Getenv(ArchiveVariable)
 	isGiven := given != ""
 	if cmd.Flags().Changed("archive") {
 		given, isGiven = cmd.Flag("archive").Value.String(), true
 	}
 	switch {
-	case isGiven && (err != nil || given != variables[archiveVariable]): // the unit reads the file as root
+	case isGiven && (err != nil || given != variables[ArchiveVariable]): // the unit reads the file as root
 		return nil
 	case err != nil:
-		return &exitError{exitRefused, fmt.Sprintf("%s: %v", file, err), `correct the file, or let this user read it. To do without the archive, add --archive ""`}
+		return &ExitError{ExitRefused, fmt.Sprintf("%s: %v", file, err), `correct the file, or let this user read it. To do without the archive, add --archive ""`}
 	}
 
 	// The credentials of an operator's shell must not mix with the archive's.
@@ -60,27 +60,27 @@ func (a *app) loadArchiveEnv(cmd *cobra.Command, configFile string) error {
 	}
 	for name, value := range variables {
 		switch {
-		case strings.HasPrefix(name, envPrefix) && a.getenv(name) == "":
-			others := slices.DeleteFunc(slices.Clone(a.environ), func(assignment string) bool { return assignment == name+"=" })
-			a.environ = append(others, name+"="+value)
+		case strings.HasPrefix(name, envPrefix) && a.Getenv(name) == "":
+			others := slices.DeleteFunc(slices.Clone(a.Environ), func(assignment string) bool { return assignment == name+"=" })
+			a.Environ = append(others, name+"="+value)
 		case s3VariablePattern.MatchString(name) && (!isGiven || os.Getenv(name) == ""):
 			if err := os.Setenv(name, value); err != nil {
-				return startRefusedErrorf("%s: %s: %v", file, name, err)
+				return StartRefusedErrorf("%s: %s: %v", file, name, err)
 			}
 		}
 	}
 	return nil
 }
 
-// readArchiveEnv reads a file as systemd does. A missing file has no variables. Its errors show no line, because
+// ReadArchiveEnv reads a file as systemd does. A missing file has no variables. Its errors show no line, because
 // that may be a secret.
-func readArchiveEnv(file string) (map[string]string, error) {
+func ReadArchiveEnv(file string) (map[string]string, error) {
 	text, err := textfile.Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, rootCause(err)
+		return nil, RootCause(err)
 	}
 
 	for i, line := range strings.Split(string(text), "\n") {
@@ -89,29 +89,29 @@ func readArchiveEnv(file string) (map[string]string, error) {
 		}
 	}
 	variables := systemdunit.ParseEnvironmentFile(string(text))
-	return variables, refuseRelativeArchive(variables[archiveVariable])
+	return variables, RefuseRelativeArchive(variables[ArchiveVariable])
 }
 
-func refuseRelativeArchive(url string) error {
+func RefuseRelativeArchive(url string) error {
 	if target.IsPath(url) && !filepath.IsAbs(url) {
-		return errors.New(archiveVariable + " is a relative directory, which each process would look for in another place: begin it with / or s3://")
+		return errors.New(ArchiveVariable + " is a relative directory, which each process would look for in another place: begin it with / or s3://")
 	}
 	return nil
 }
 
-// refuseUnknownVariables is for a file. The environment of a process gets only warnings, because orchestrators add to it.
-func refuseUnknownVariables(variables map[string]string) error {
+// RefuseUnknownVariables is for a file. The environment of a process gets only warnings, because orchestrators add to it.
+func RefuseUnknownVariables(variables map[string]string) error {
 	var settings, known []string
-	for _, s := range serverSettings {
-		settings, known = append(settings, s.name), append(known, envVariableName(s.name))
+	for _, s := range Settings {
+		settings, known = append(settings, s.Name), append(known, EnvVariableName(s.Name))
 	}
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		if !strings.HasPrefix(strings.ToUpper(name), envPrefix) || slices.Contains(known, name) || slices.Contains(clientEnvVariables, name) {
 			continue
 		}
 		advice := ""
-		if near := suggestSpelling(name[len(envPrefix):], settings); near != "" {
-			advice = "did you mean " + envVariableName(near) + "?"
+		if near := SuggestSpelling(name[len(envPrefix):], settings); near != "" {
+			advice = "did you mean " + EnvVariableName(near) + "?"
 		}
 		return fmt.Errorf("%s is no setting of a node: %s", name, cmp.Or(advice, "delete its line"))
 	}

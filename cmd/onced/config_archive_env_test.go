@@ -19,9 +19,9 @@ func TestConfigReadsTheArchiveEnvBesideIt(t *testing.T) {
 		{"an archive that is turned off", "#ONCED_ARCHIVE=/mnt/a", "", "", "", "48h"},
 		{"a file that a shell has read", "export ONCED_ARCHIVE=/mnt/a", "ONCED_ARCHIVE=/mnt/a", "", "/mnt/a", "48h"},
 	} {
-		args := append([]string{"config", "show", "--config", writeConfigWithArchiveEnv(t, c.file)}, strings.Fields(c.flag)...)
-		got := program.run(t, strings.Fields(c.variable), "", args...)
-		if want := "\narchive = \"" + c.archive + "\"\narchive-keep = \"" + c.keep + "\"\n"; !strings.Contains(got.stdout, want) {
+		args := append([]string{"config", "show", "--config", WriteConfigWithArchiveEnv(t, c.file)}, strings.Fields(c.flag)...)
+		got := program.Run(t, strings.Fields(c.variable), "", args...)
+		if want := "\narchive = \"" + c.archive + "\"\narchive-keep = \"" + c.keep + "\"\n"; !strings.Contains(got.Stdout, want) {
 			t.Errorf("%s: %+v, want %q", c.name, got, want)
 		}
 	}
@@ -30,13 +30,13 @@ func TestConfigReadsTheArchiveEnvBesideIt(t *testing.T) {
 func TestArchiveEnvReplacesTheShellsCredentials(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "mine")
 	t.Setenv("AWS_SESSION_TOKEN", "mine")
-	config := writeConfigWithArchiveEnv(t, "ONCED_ARCHIVE=/mnt/a\nAWS_ACCESS_KEY_ID=archive")
+	config := WriteConfigWithArchiveEnv(t, "ONCED_ARCHIVE=/mnt/a\nAWS_ACCESS_KEY_ID=archive")
 
-	program.run(t, []string{"ONCED_ARCHIVE=/mnt/a"}, "", "config", "show", "--config", config)
+	program.Run(t, []string{"ONCED_ARCHIVE=/mnt/a"}, "", "config", "show", "--config", config)
 	if got := os.Getenv("AWS_ACCESS_KEY_ID"); got != "mine" {
 		t.Errorf("in a shell that names the archive: key id = %q, want mine", got)
 	}
-	program.run(t, nil, "", "config", "show", "--config", config)
+	program.Run(t, nil, "", "config", "show", "--config", config)
 	if id, session := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SESSION_TOKEN"); id != "archive" || session != "" {
 		t.Errorf("key id = %q, session token = %q; want archive, and none", id, session)
 	}

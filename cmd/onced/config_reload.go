@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/internal/timeouts"
 )
 
-func (a *app) configReloadCommand() *cobra.Command {
+func (a *App) configReloadCommand() *cobra.Command {
 	var (
 		socket  string
 		timeout time.Duration
@@ -29,11 +29,11 @@ Under systemd, run systemctl reload onced-gateway, which calls this command.`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if timeout <= 0 {
-				return usageErrorf("--timeout %s: use a duration above zero", timeout)
+				return UsageErrorf("--timeout %s: use a duration above zero", timeout)
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
-			return a.reloadGateway(ctx, cmp.Or(socket, a.getenv(envVariableName("reload-socket"))))
+			return a.reloadGateway(ctx, cmp.Or(socket, a.Getenv(EnvVariableName("reload-socket"))))
 		},
 	}
 
@@ -42,30 +42,30 @@ Under systemd, run systemctl reload onced-gateway, which calls this command.`,
 	return cmd
 }
 
-func (a *app) reloadGateway(ctx context.Context, socket string) error {
+func (a *App) reloadGateway(ctx context.Context, socket string) error {
 	if socket == "" {
-		return usageErrorf("--reload-socket is required; under systemd, run: systemctl reload onced-gateway")
+		return UsageErrorf("--reload-socket is required; under systemd, run: systemctl reload onced-gateway")
 	}
 
 	result, err := gatewayserver.Reload(ctx, socket)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return &exitError{
-			exitUnavailable, "the gateway has not finished the reload, and keeps its old routes until it does",
+		return &ExitError{
+			ExitUnavailable, "the gateway has not finished the reload, and keeps its old routes until it does",
 			"its log says which file it waits for, and how the reload ends",
 		}
 	case err != nil:
-		return &exitError{
-			exitUnavailable, fmt.Sprintf("no gateway responds at %s: %v", socket, rootCause(err)),
+		return &ExitError{
+			ExitUnavailable, fmt.Sprintf("no gateway responds at %s: %v", socket, RootCause(err)),
 			"if the gateway still waits to start, or was started without this socket, restart it; only its user and root may reload it",
 		}
 	case result.Refusal != "":
-		return &exitError{exitRefused, "reload refused, the old routes stay: " + result.Refusal, result.Hint}
+		return &ExitError{ExitRefused, "reload refused, the old routes stay: " + result.Refusal, result.Hint}
 	}
 
 	if result.Warning != "" {
-		fmt.Fprintln(a.stderr, "warning:", result.Warning)
+		fmt.Fprintln(a.Stderr, "warning:", result.Warning)
 	}
-	_, err = fmt.Fprintln(a.stdout, "reloaded:", result.Routes)
+	_, err = fmt.Fprintln(a.Stdout, "reloaded:", result.Routes)
 	return err
 }

@@ -13,28 +13,28 @@ import (
 	"github.com/onced/onced/internal/cmdline"
 )
 
-// systemdUnitSettings are those that the systemd unit overrides.
-var systemdUnitSettings = []string{"data-dir", "backup-dir"}
+// SetBySystemdUnit are those that the systemd unit overrides.
+var SetBySystemdUnit = []string{"data-dir", "backup-dir"}
 
 // environWithSystemdDirs returns the environment for the settings of a node. If the installed systemd
 // unit runs configFile, that has the unit's directories, so that a command in a shell uses the
 // same ones as the service.
-func (a *app) environWithSystemdDirs(configFile string) []string {
-	if a.getenv(envVariableName("data-dir")) != "" { // as in the service itself
-		return a.environ
+func (a *App) environWithSystemdDirs(configFile string) []string {
+	if a.Getenv(EnvVariableName("data-dir")) != "" { // as in the service itself
+		return a.Environ
 	}
 	unit := systemdunit.Environment(configFile)
-	dir := unit[envVariableName("data-dir")]
+	dir := unit[EnvVariableName("data-dir")]
 	if dir == "" {
-		return a.environ
+		return a.Environ
 	}
 	if !dirHasNodeData(dir) && dirHasNodeData(dataDirInConfigFile(configFile)) { // the node runs without the unit
-		return a.environ
+		return a.Environ
 	}
-	environ := slices.Clone(a.environ)
-	for _, setting := range systemdUnitSettings {
-		name := envVariableName(setting)
-		if unit[name] != "" && a.getenv(name) == "" {
+	environ := slices.Clone(a.Environ)
+	for _, setting := range SetBySystemdUnit {
+		name := EnvVariableName(setting)
+		if unit[name] != "" && a.Getenv(name) == "" {
 			environ = append(environ, name+"="+unit[name])
 		}
 	}
@@ -43,18 +43,18 @@ func (a *app) environWithSystemdDirs(configFile string) []string {
 
 // warningsOfUnreadUnitSettings warns if the unit sets a directory by a flag or in an EnvironmentFile, which
 // commands do not follow. A restore would then go to a directory that the service does not use.
-func (a *app) warningsOfUnreadUnitSettings(cmd *cobra.Command, configFile string, values map[string]string) (warnings []string) {
+func (a *App) warningsOfUnreadUnitSettings(cmd *cobra.Command, configFile string, values map[string]string) (warnings []string) {
 	isGiven := func(setting string) bool {
-		return cmd.Flags().Changed(setting) || a.getenv(envVariableName(setting)) != ""
+		return cmd.Flags().Changed(setting) || a.Getenv(EnvVariableName(setting)) != ""
 	}
-	if a.getenv(envVariableName("data-dir")) != "" { // as in the service itself
+	if a.Getenv(EnvVariableName("data-dir")) != "" { // as in the service itself
 		return nil
 	}
 
 	followed := systemdunit.Environment(configFile)
 	start, unreadable := systemdunit.StartOfNode(configFile)
-	for _, setting := range systemdUnitSettings {
-		name := envVariableName(setting)
+	for _, setting := range SetBySystemdUnit {
+		name := EnvVariableName(setting)
 		used := cmp.Or(start.Flag(setting), start.Variables[name])
 		if used != "" && used != followed[name] && !isGiven(setting) && filepath.Clean(used) != filepath.Clean(values[setting]) {
 			warnings = append(warnings, fmt.Sprintf("the unit onced.service sets %s to %s, but this command uses %s, "+
@@ -64,7 +64,7 @@ func (a *app) warningsOfUnreadUnitSettings(cmd *cobra.Command, configFile string
 	for _, file := range unreadable {
 		if filepath.Base(file) != "archive.env" && !isGiven("data-dir") { // that file of the released unit names no directory
 			warnings = append(warnings, fmt.Sprintf("the unit onced.service reads %s, which this command cannot. "+
-				"If that file sets %s or %s, give them as flags", file, envVariableName("data-dir"), envVariableName("backup-dir")))
+				"If that file sets %s or %s, give them as flags", file, EnvVariableName("data-dir"), EnvVariableName("backup-dir")))
 		}
 	}
 	return warnings
@@ -72,7 +72,7 @@ func (a *app) warningsOfUnreadUnitSettings(cmd *cobra.Command, configFile string
 
 // dataDirInConfigFile returns the data directory that a file of settings names, or "".
 func dataDirInConfigFile(configFile string) string {
-	values, _, _ := loadSettings(&cobra.Command{}, serverSettings, configFile, nil)
+	values, _, _ := Load(&cobra.Command{}, Settings, configFile, nil)
 	return values["data-dir"]
 }
 
@@ -84,13 +84,13 @@ func dirHasNodeData(dir string) bool {
 	return err != nil || own.Started
 }
 
-// nodeStartCommandLine returns the command that starts the node with the settings that cmd was given.
-func (a *app) nodeStartCommandLine(cmd *cobra.Command, configFile string) string {
-	file := cmp.Or(configFile, a.getenv("ONCED_CONFIG"))
-	dir := systemdunit.Environment(file)[envVariableName("data-dir")]
-	values, _, _ := loadSettings(cmd, serverSettings, file, a.environWithSystemdDirs(file))
+// NodeStartCommandLine returns the command that starts the node with the settings that cmd was given.
+func (a *App) NodeStartCommandLine(cmd *cobra.Command, configFile string) string {
+	file := cmp.Or(configFile, a.Getenv("ONCED_CONFIG"))
+	dir := systemdunit.Environment(file)[EnvVariableName("data-dir")]
+	values, _, _ := Load(cmd, Settings, file, a.environWithSystemdDirs(file))
 	if dir != "" && filepath.Clean(values["data-dir"]) == filepath.Clean(dir) {
 		return "systemctl start onced"
 	}
-	return serverCommandLine(cmd, configFile)
+	return ServerCommandLine(cmd, configFile)
 }

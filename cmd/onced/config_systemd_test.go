@@ -5,6 +5,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -21,14 +22,14 @@ func TestCommandsUseTheDirectoriesOfTheSystemdUnit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := program.run(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1"); got.code != exitOK {
+	if got := program.Run(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1"); got.Code != ExitOK {
 		t.Fatalf("init: %+v, want exit code 0", got)
 	}
 	assertDirs := func(environ []string, data, backups string, flags ...string) {
 		t.Helper()
-		got := program.run(t, environ, "", append([]string{"config", "show", "--config", root + "/etc/onced/onced.toml"}, flags...)...)
-		for _, want := range []string{"\ndata-dir = " + quote(root+data), "\nbackup-dir = " + quote(root+backups)} {
-			if !strings.Contains(got.stdout, want) {
+		got := program.Run(t, environ, "", append([]string{"config", "show", "--config", root + "/etc/onced/onced.toml"}, flags...)...)
+		for _, want := range []string{"\ndata-dir = " + strconv.Quote(root+data), "\nbackup-dir = " + strconv.Quote(root+backups)} {
+			if !strings.Contains(got.Stdout, want) {
 				t.Errorf("config show: %+v, want %q in it", got, want)
 			}
 		}
@@ -49,7 +50,7 @@ func TestCommandsUseTheDirectoriesOfTheSystemdUnit(t *testing.T) {
 	assertDirs(nil, "/etc/onced/data", "/etc/onced/backups")
 
 	must(os.WriteFile(root+"/etc/onced/onced.toml", []byte("upstream = 'http://127.0.0.1:1'"), 0o600))
-	if got := program.run(t, nil, "", "config", "validate", "--config", root+"/etc/onced/onced.toml"); got.code != exitRefused {
+	if got := program.Run(t, nil, "", "config", "validate", "--config", root+"/etc/onced/onced.toml"); got.Code != ExitRefused {
 		t.Errorf("validate with a gateway's settings in the file of the node's unit: %+v, want exit code 78", got)
 	}
 }
@@ -58,7 +59,7 @@ func TestCommandsWarnIfTheUnitSetsADirectoryInAnotherWay(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	config, dropIns := root+"/etc/onced/onced.toml", root+"/etc/systemd/system/onced.service.d"
-	program.run(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1").assertExitAndOutput(t, exitOK)
+	program.Run(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1").AssertExitAndOutput(t, ExitOK)
 	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	moved := strings.NewReplacer("/etc/", root+"/etc/", "%S", root+"/lib").Replace(string(unit))
 	if err := errors.Join(err, os.MkdirAll(dropIns, 0o700),
@@ -83,15 +84,15 @@ func TestCommandsWarnIfTheUnitSetsADirectoryInAnotherWay(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, command := range []string{"validate", "show"} {
-			got := program.run(t, nil, "", "config", command, "--config", config)
-			if warned := strings.Contains(got.stderr, "onced.service"); warned != (want != "") ||
-				!strings.Contains(got.stderr, want) || !strings.Contains(got.stdout, root+"/lib/onced") {
+			got := program.Run(t, nil, "", "config", command, "--config", config)
+			if warned := strings.Contains(got.Stderr, "onced.service"); warned != (want != "") ||
+				!strings.Contains(got.Stderr, want) || !strings.Contains(got.Stdout, root+"/lib/onced") {
 				t.Errorf("config %s with the drop-in %q: %+v, want the unit's Environment=, and the warning %q", command, dropIn, got, want)
 			}
 		}
-		inService := program.run(t, []string{"ONCED_DATA_DIR=/mnt/a"}, "", "config", "validate", "--config", config)
-		withFlags := program.run(t, nil, "", "config", "validate", "--config", config, "--data-dir", "/mnt/c", "--backup-dir", "/mnt/d")
-		if said := inService.stderr + withFlags.stderr; strings.Contains(said, "onced.service") {
+		inService := program.Run(t, []string{"ONCED_DATA_DIR=/mnt/a"}, "", "config", "validate", "--config", config)
+		withFlags := program.Run(t, nil, "", "config", "validate", "--config", config, "--data-dir", "/mnt/c", "--backup-dir", "/mnt/d")
+		if said := inService.Stderr + withFlags.Stderr; strings.Contains(said, "onced.service") {
 			t.Errorf("with the drop-in %q and directories that are given: %q, want no warning of the unit", dropIn, said)
 		}
 	}
@@ -101,11 +102,11 @@ func TestCommandsWarnIfTheUnitSetsADirectoryInAnotherWay(t *testing.T) {
 func TestSystemdUnitFitsTheConfigThatInitWrites(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir() + "/made"
-	if got := program.run(t, nil, "", "init", "--dir", dir, "n1=10.0.0.1"); got.code != exitOK {
+	if got := program.Run(t, nil, "", "init", "--dir", dir, "n1=10.0.0.1"); got.Code != ExitOK {
 		t.Fatalf("init: %+v, want exit code 0", got)
 	}
-	got := program.run(t, []string{"ONCED_DATA_DIR=/var/lib/onced"}, "", "config", "validate", "--config", dir+"/n1/onced.toml")
-	if got.code != exitOK || !strings.Contains(got.stdout, "API https://10.0.0.1:4747") || !strings.Contains(got.stdout, "data in /var/lib/onced\n") {
+	got := program.Run(t, []string{"ONCED_DATA_DIR=/var/lib/onced"}, "", "config", "validate", "--config", dir+"/n1/onced.toml")
+	if got.Code != ExitOK || !strings.Contains(got.Stdout, "API https://10.0.0.1:4747") || !strings.Contains(got.Stdout, "data in /var/lib/onced\n") {
 		t.Errorf("config validate: %+v, want exit code 0, the node's API address and data in /var/lib/onced", got)
 	}
 
@@ -146,17 +147,17 @@ func TestReloadOfTheNodesUnitFailsOnlyForInvalidSettings(t *testing.T) {
 		settings, credential string
 		want                 int
 	}{
-		{"", "", exitOK},
-		{"log-levl = 'info'", "", exitRefused},
-		{"encryption-key-file = 'missing'", "", exitRefused},
-		{"encryption-key-file = 'missing'", "/run/credentials/test.service/hidden", exitOK},
-		{"", dir + "/missing", exitRefused},
+		{"", "", ExitOK},
+		{"log-levl = 'info'", "", ExitRefused},
+		{"encryption-key-file = 'missing'", "", ExitRefused},
+		{"encryption-key-file = 'missing'", "/run/credentials/test.service/hidden", ExitOK},
+		{"", dir + "/missing", ExitRefused},
 	} {
 		if err := os.WriteFile(dir+"/onced.toml", []byte(c.settings), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		p := nodetest.StartProgram(t, "env", "ONCED_DATA_DIR="+dir+"/data", "ONCED_ENCRYPTION_KEY_FILE="+c.credential, "sh", "-c", reload)
-		if got := awaitProcessResult(p); got.code != c.want {
+		if got := AwaitProcessResult(p); got.Code != c.want {
 			t.Errorf("reload with %q and the credential %q: %+v, want exit code %d", c.settings, c.credential, got, c.want)
 		}
 	}
@@ -165,10 +166,10 @@ func TestReloadOfTheNodesUnitFailsOnlyForInvalidSettings(t *testing.T) {
 func TestCommandsRefuseAnArchiveEnvThatTheyCannotUse(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{"\nexport ONCED_ARCHIVE=/hush": "line 2", "ONCED_ARCHIVE=hush": "relative directory"} {
-		config := writeConfigWithArchiveEnv(t, text)
+		config := WriteConfigWithArchiveEnv(t, text)
 		for _, command := range []string{"server --http-addr=none", "recover", "backup restore - --dry-run", "config validate"} {
-			got := program.run(t, nil, "", append(strings.Fields(command), "--config", config)...)
-			if got.code != exitRefused || !strings.Contains(got.stderr, want) || strings.Contains(got.stderr, "hush") {
+			got := program.Run(t, nil, "", append(strings.Fields(command), "--config", config)...)
+			if got.Code != ExitRefused || !strings.Contains(got.Stderr, want) || strings.Contains(got.Stderr, "hush") {
 				t.Errorf("%s with %q: %+v, want a refusal with %q, and without the value", command, text, got, want)
 			}
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/onced/onced/internal/textfile"
 )
 
-func (a *app) configValidateCommand() *cobra.Command {
+func (a *App) configValidateCommand() *cobra.Command {
 	var configFile string
 	cmd := &cobra.Command{
 		Use:   "validate",
@@ -42,39 +42,39 @@ apply to both files, with a warning if they override a setting in which the file
   onced config validate --config gateway.toml --against deployed.toml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			waits := func(err error) { fmt.Fprintf(a.stderr, "the validation waits for a file: %v\n", err) }
+			waits := func(err error) { fmt.Fprintf(a.Stderr, "the validation waits for a file: %v\n", err) }
 			summary, err := fsguard.Await(cmd.Context(), "the configuration, or a file that it names", waits, func() (string, error) {
-				if file := cmp.Or(configFile, a.getenv("ONCED_CONFIG")); isGatewayConfig(cmd, file) {
+				if file := cmp.Or(configFile, a.Getenv("ONCED_CONFIG")); isGatewayConfig(cmd, file) {
 					return a.validateGatewayConfig(cmd, file)
 				}
 				return a.validateNodeConfig(cmd, configFile)
 			})
 			if errors.Is(err, context.Canceled) {
-				return silentExitError(exitInterrupted)
+				return SilentExitError(ExitInterrupted)
 			}
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(a.stdout, "ok:", summary)
+			_, err = fmt.Fprintln(a.Stdout, "ok:", summary)
 			return err
 		},
 	}
 
-	addSettingFlags(cmd, serverSettings)
-	addConfigFlag(cmd, &configFile)
+	AddFlags(cmd, Settings)
+	AddConfigFlag(cmd, &configFile)
 	cmd.Flags().String("against", "", "the gateway's file that --config replaces")
 	cmdline.RefuseSecondValue(cmd, "against", "run the command once for each file")
-	for _, s := range gatewaySettings() {
-		if !isNodeSetting(s.name) {
-			addSettingFlags(cmd, []serverSetting{s})
-			cmd.Flag(s.name).Hidden = true // onced gateway --help has them
+	for _, s := range GatewaySettings() {
+		if !isNodeSetting(s.Name) {
+			AddFlags(cmd, []Setting{s})
+			cmd.Flag(s.Name).Hidden = true // onced gateway --help has them
 		}
 	}
 	return cmd
 }
 
 func isNodeSetting(name string) bool {
-	return slices.ContainsFunc(serverSettings, func(s serverSetting) bool { return s.name == name })
+	return slices.ContainsFunc(Settings, func(s Setting) bool { return s.Name == name })
 }
 
 // isGatewayConfig reports whether more of the flags and of the file's keys fit a gateway than a node.
@@ -83,7 +83,7 @@ func isGatewayConfig(cmd *cobra.Command, configFile string) bool {
 	if cmd.Flags().Changed("against") {
 		return true
 	}
-	if systemdunit.Environment(configFile)[envVariableName("data-dir")] != "" { // a node's unit runs this file
+	if systemdunit.Environment(configFile)[EnvVariableName("data-dir")] != "" { // a node's unit runs this file
 		return false
 	}
 
@@ -112,18 +112,18 @@ func isGatewayConfig(cmd *cobra.Command, configFile string) bool {
 func copyGivenFlags(cmd, target *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if f.Name != "against" && target.Flags().Set(f.Name, f.Value.String()) != nil {
-			err = usageErrorf("--%s is no flag of onced %s", f.Name, target.Name())
+			err = UsageErrorf("--%s is no flag of onced %s", f.Name, target.Name())
 		}
 	})
 	return err
 }
 
-func (a *app) validateNodeConfig(cmd *cobra.Command, configFile string) (summary string, err error) {
-	node := a.serverCommand()
+func (a *App) validateNodeConfig(cmd *cobra.Command, configFile string) (summary string, err error) {
+	node := a.ServerCommand()
 	if err := copyGivenFlags(cmd, node); err != nil {
 		return "", err
 	}
-	values, err := a.loadServerSettings(node, configFile)
+	values, err := a.LoadNode(node, configFile)
 	if err != nil {
 		return "", err
 	}
@@ -147,22 +147,22 @@ func (a *app) validateNodeConfig(cmd *cobra.Command, configFile string) (summary
 	return summary, nil
 }
 
-func (a *app) validateGatewayConfig(cmd *cobra.Command, configFile string) (summary string, err error) {
-	gateway := a.gatewayCommand()
+func (a *App) validateGatewayConfig(cmd *cobra.Command, configFile string) (summary string, err error) {
+	gateway := a.GatewayCommand()
 	if err := copyGivenFlags(cmd, gateway); err != nil {
 		return "", err
 	}
-	source, warnings, err := a.gatewayConfigSource(gateway, configFile)
+	source, warnings, err := a.GatewayConfigSource(gateway, configFile)
 	if err != nil {
-		return "", gatewayExitError(err)
+		return "", GatewayExitError(err)
 	}
 	source.AllowMissingFiles = cmd.Flags().Changed("against")
 	c, err := gatewayserver.Load(source)
 	if err != nil {
-		return "", gatewayExitError(err)
+		return "", GatewayExitError(err)
 	}
 
-	logger := newLogger(a.stderr, slog.LevelWarn, false)
+	logger := NewLogger(a.Stderr, slog.LevelWarn, false)
 	for _, w := range warnings {
 		logger.Warn(w)
 	}
@@ -173,5 +173,5 @@ func (a *app) validateGatewayConfig(cmd *cobra.Command, configFile string) (summ
 			logger.Warn(w)
 		}
 	}
-	return summary, gatewayExitError(err)
+	return summary, GatewayExitError(err)
 }

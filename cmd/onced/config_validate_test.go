@@ -22,25 +22,25 @@ func TestConfigValidateTakesTheFileOfANodeOrAGateway(t *testing.T) {
 		code        int
 		says        string
 	}{
-		{gateway, "", exitOK, "ok: gateway on 127.0.0.1:4780"},
-		{"\ufeff[[Routes]]\r\npath = '/a'\r\nupstream = 'URL'\r\n", "--endpoints URL --namespace shop", exitOK, "/a -> http"},
-		{"log-level = 'warn'", "--upstream URL --endpoints URL --namespace shop", exitOK, "ok: gateway"},
-		{"upstream = 'URL'", "", exitRefused, `add namespace = "default"`},
-		{gateway, "--upstream http://shop.example", exitRefused, "preserve-host is missing"},
-		{gateway, "--upstream http://shop.example --preserve-host=false", exitOK, "ok: gateway"},
-		{gateway + "[[routes]]\nupstream-timout = '1s'", "", exitRefused, "did you mean: upstream-timeout"},
-		{gateway + "[[routes]]\npath = '/a'\n[[routes]]\npath = '/a'", "", exitRefused, "line 7: path /a"},
-		{gateway + "[[routes]", "", exitRefused, "line 5"},
-		{gateway + "token-file = 'missing'", "", exitRefused, "--token-file"},
-		{gateway + "probe-token-file = 'missing'", "", exitRefused, "--probe-token-file"},
-		{gateway + "tls-dir = 'missing'", "", exitRefused, "--tls-dir missing"},
-		{gateway + "data-dir = 'd'", "", exitRefused, `unknown key "data-dir"`},
-		{gateway, "--node-id n1", exitUsage, "--node-id is no flag of onced gateway"},
+		{gateway, "", ExitOK, "ok: gateway on 127.0.0.1:4780"},
+		{"\ufeff[[Routes]]\r\npath = '/a'\r\nupstream = 'URL'\r\n", "--endpoints URL --namespace shop", ExitOK, "/a -> http"},
+		{"log-level = 'warn'", "--upstream URL --endpoints URL --namespace shop", ExitOK, "ok: gateway"},
+		{"upstream = 'URL'", "", ExitRefused, `add namespace = "default"`},
+		{gateway, "--upstream http://shop.example", ExitRefused, "preserve-host is missing"},
+		{gateway, "--upstream http://shop.example --preserve-host=false", ExitOK, "ok: gateway"},
+		{gateway + "[[routes]]\nupstream-timout = '1s'", "", ExitRefused, "did you mean: upstream-timeout"},
+		{gateway + "[[routes]]\npath = '/a'\n[[routes]]\npath = '/a'", "", ExitRefused, "line 7: path /a"},
+		{gateway + "[[routes]", "", ExitRefused, "line 5"},
+		{gateway + "token-file = 'missing'", "", ExitRefused, "--token-file"},
+		{gateway + "probe-token-file = 'missing'", "", ExitRefused, "--probe-token-file"},
+		{gateway + "tls-dir = 'missing'", "", ExitRefused, "--tls-dir missing"},
+		{gateway + "data-dir = 'd'", "", ExitRefused, `unknown key "data-dir"`},
+		{gateway, "--node-id n1", ExitUsage, "--node-id is no flag of onced gateway"},
 
-		{"data-dir = 'd'", "", exitOK, "ok: node n1"},
-		{"data-dir = 'd'\nlisten = ':1'", "", exitRefused, `unknown key "listen"`},
-		{"data-dir = 'd'", "--listen :1", exitUsage, "--listen is no flag of onced server"},
-		{"", "", exitRefused, "--data-dir is required"},
+		{"data-dir = 'd'", "", ExitOK, "ok: node n1"},
+		{"data-dir = 'd'\nlisten = ':1'", "", ExitRefused, `unknown key "listen"`},
+		{"data-dir = 'd'", "--listen :1", ExitUsage, "--listen is no flag of onced server"},
+		{"", "", ExitRefused, "--data-dir is required"},
 	} {
 		file := filepath.Join(t.TempDir(), "settings.toml")
 		if err := os.WriteFile(file, []byte(strings.ReplaceAll(c.text, "URL", unused.URL)), 0o600); err != nil {
@@ -48,8 +48,8 @@ func TestConfigValidateTakesTheFileOfANodeOrAGateway(t *testing.T) {
 		}
 		flags := strings.Fields(strings.ReplaceAll(c.flags, "URL", unused.URL))
 
-		got := program.run(t, nil, "", append([]string{"config", "validate", "--config", file}, flags...)...)
-		if got.code != c.code || !strings.Contains(got.stdout+got.stderr, c.says) {
+		got := program.Run(t, nil, "", append([]string{"config", "validate", "--config", file}, flags...)...)
+		if got.Code != c.code || !strings.Contains(got.Stdout+got.Stderr, c.says) {
 			t.Errorf("validate %q %s: %+v, want exit code %d and %q", c.text, c.flags, got, c.code, c.says)
 		}
 	}

@@ -21,9 +21,9 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-func (a *app) consoleCommand() *cobra.Command {
+func (a *App) consoleCommand() *cobra.Command {
 	var (
-		client apiClient
+		client APIClient
 		port   int
 		noOpen bool
 	)
@@ -41,7 +41,7 @@ On a machine without a browser, choose a port and forward it with ssh:
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if port < 0 || port > 65535 {
-				return usageErrorf("--port %d: use 1 to 65535, or 0 for any free port", port)
+				return UsageErrorf("--port %d: use 1 to 65535, or 0 for any free port", port)
 			}
 			return a.serveConsole(cmd.Context(), &client, port, !noOpen)
 		},
@@ -49,12 +49,12 @@ On a machine without a browser, choose a port and forward it with ssh:
 	cmd.Flags().SortFlags = false
 	cmd.Flags().IntVar(&port, "port", 0, "local port (default: any free port)")
 	cmd.Flags().BoolVar(&noOpen, "no-open", false, "print the address without opening a browser")
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // serveConsole serves the console until ctx ends.
-func (a *app) serveConsole(ctx context.Context, client *apiClient, port int, open bool) error {
+func (a *App) serveConsole(ctx context.Context, client *APIClient, port int, open bool) error {
 	who, err := a.describeConsoleIdentity(ctx, client)
 	if err != nil {
 		return err
@@ -65,9 +65,9 @@ func (a *app) serveConsole(ctx context.Context, client *apiClient, port int, ope
 	}
 	listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	if err != nil {
-		return &exitError{
-			exitUnavailable,
-			fmt.Sprintf("port %d: %v", port, rootCause(err)),
+		return &ExitError{
+			ExitUnavailable,
+			fmt.Sprintf("port %d: %v", port, RootCause(err)),
 			"choose another --port, or leave it out",
 		}
 	}
@@ -77,46 +77,46 @@ func (a *app) serveConsole(ctx context.Context, client *apiClient, port int, ope
 
 	origin := "http://" + listener.Addr().String()
 	address := origin + proxy.SecretPath()
-	if client.out.json {
-		err = a.printJSON(map[string]string{"address": address})
+	if client.Out.JSON {
+		err = a.PrintJSON(map[string]string{"address": address})
 	} else {
-		_, err = fmt.Fprintf(a.stdout, "The console, %s:\n\n  %s\n\n"+
+		_, err = fmt.Fprintf(a.Stdout, "The console, %s:\n\n  %s\n\n"+
 			"Anyone with this address has the same permissions. Ctrl-C stops the console.\n", who, address)
 	}
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	if columns, _ := terminalSizeOfWriter(a.stdout); open && columns > 0 {
+	if columns, _ := TerminalSizeOfWriter(a.Stdout); open && columns > 0 {
 		defer a.openBrowser(origin + proxy.NewOneTimePath())()
 	}
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-		return &exitError{exitInternal, fmt.Sprintf("the console stopped: %v", err), ""}
+		return &ExitError{ExitInternal, fmt.Sprintf("the console stopped: %v", err), ""}
 	}
 	return nil
 }
 
 // newConsoleProxy returns a proxy that reaches the nodes as client does.
-func (a *app) newConsoleProxy(client *apiClient) (*consoleproxy.Proxy, error) {
-	endpoints, err := client.loadEndpointsAndToken(a)
+func (a *App) newConsoleProxy(client *APIClient) (*consoleproxy.Proxy, error) {
+	endpoints, err := client.LoadEndpointsAndToken(a)
 	if err != nil {
 		return nil, err
 	}
-	certificates, err := client.trustFlags.loadCertificates(a)
+	certificates, err := client.TrustFlags.LoadCertificates(a)
 	if err != nil {
 		return nil, err
 	}
-	transport := apicall.NewTransport(certificates, client.timeout, pki.OperatorProtocol)
-	transport.ResponseHeaderTimeout = client.timeout + time.Second
+	transport := apicall.NewTransport(certificates, client.Timeout, pki.OperatorProtocol)
+	transport.ResponseHeaderTimeout = client.Timeout + time.Second
 	cfg := consoleproxy.Config{
 		Transport: transport,
-		Lineage:   client.trustFlags.wantedLineage(a),
-		Token:     client.token,
-		RootCause: rootCause,
+		Lineage:   client.TrustFlags.WantedLineage(a),
+		Token:     client.Token,
+		RootCause: RootCause,
 	}
 	for _, e := range endpoints {
 		u, err := url.Parse(e)
 		if err != nil {
-			return nil, usageErrorf("%s: %v", e, err)
+			return nil, UsageErrorf("%s: %v", e, err)
 		}
 		cfg.Nodes = append(cfg.Nodes, u)
 	}
@@ -124,13 +124,13 @@ func (a *app) newConsoleProxy(client *apiClient) (*consoleproxy.Proxy, error) {
 }
 
 // describeConsoleIdentity returns a phrase that says as whom the console acts.
-func (a *app) describeConsoleIdentity(ctx context.Context, client *apiClient) (string, error) {
-	r, err := client.do(ctx, a, "GET", "/v1/whoami", nil, 0)
+func (a *App) describeConsoleIdentity(ctx context.Context, client *APIClient) (string, error) {
+	r, err := client.Do(ctx, a, "GET", "/v1/whoami", nil, 0)
 	if err != nil {
-		return "", a.explainCallError(err, errorHintSubject{verb: "console"}, client.out)
+		return "", a.ExplainCallError(err, ErrorHintSubject{Verb: "console"}, client.Out)
 	}
 	var who idem.Identity
-	if err := unmarshalResponse(r, &who); err != nil {
+	if err := UnmarshalResponse(r, &who); err != nil {
 		return "", err
 	}
 	if !who.Credentials {
@@ -144,7 +144,7 @@ func (a *app) describeConsoleIdentity(ctx context.Context, client *apiClient) (s
 // can see the arguments of running programs, and could open the address before the
 // browser does. So the browser gets the name of a page that only its own user can read,
 // and that redirects to the address. close removes the page.
-func (a *app) openBrowser(address string) (close func()) {
+func (a *App) openBrowser(address string) (close func()) {
 	program := []string{"xdg-open"}
 	switch runtime.GOOS {
 	case "darwin":
@@ -152,7 +152,7 @@ func (a *app) openBrowser(address string) (close func()) {
 	case "windows":
 		program = []string{"rundll32", "url.dll,FileProtocolHandler"}
 	default:
-		if a.getenv("DISPLAY") == "" && a.getenv("WAYLAND_DISPLAY") == "" {
+		if a.Getenv("DISPLAY") == "" && a.Getenv("WAYLAND_DISPLAY") == "" {
 			return func() {}
 		}
 	}

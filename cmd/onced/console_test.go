@@ -51,19 +51,19 @@ func startConsole(t *testing.T, endpoints string) string {
 	t.Helper()
 	ctx, interrupt := context.WithCancel(context.WithoutCancel(t.Context()))
 	var stdout, stderr testio.Buffer
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{"ONCED_TOKEN=secret-of-ops"}}
+	a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr, Environ: []string{"ONCED_TOKEN=secret-of-ops"}}
 	code := make(chan int, 1)
-	go func() { code <- a.run(ctx, program, "console", "-o", "json", "--endpoints", endpoints) }()
+	go func() { code <- a.Run(ctx, program, "console", "-o", "json", "--endpoints", endpoints) }()
 	t.Cleanup(func() {
 		interrupt()
-		if got := nodetest.Receive(t, code); got != exitOK {
+		if got := nodetest.Receive(t, code); got != ExitOK {
 			t.Errorf("console after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 		}
 	})
 	var made struct {
 		Address string `json:"address"`
 	}
-	waitUntilNoError(t, "the console prints its address", func() error {
+	WaitUntilNoError(t, "the console prints its address", func() error {
 		return json.Unmarshal([]byte(stdout.String()), &made)
 	})
 	return made.Address
@@ -151,7 +151,7 @@ func TestConsoleRequiresItsCookieAndOrigin(t *testing.T) {
 // The address with which a browser is started works only once, because it stays in the history.
 func TestConsoleLoginTicketWorksOnlyOnce(t *testing.T) {
 	t.Parallel()
-	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: "http://127.0.0.1:1", timeout: 1})
+	proxy, err := (&App{}).newConsoleProxy(&APIClient{EndpointList: "http://127.0.0.1:1", Timeout: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,8 +171,8 @@ func TestConsoleLoginTicketWorksOnlyOnce(t *testing.T) {
 // something is not sent a second time.
 func TestConsoleFailsOverWithoutRepeatingAPost(t *testing.T) {
 	t.Parallel()
-	breaks, good := newFixedResponseNode(t, 0, ""), newRequestRecordingNode(t)
-	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: breaks.URL + "," + good.URL, timeout: nodetest.WaitLimit})
+	breaks, good := NewFixedResponseNode(t, 0, ""), newRequestRecordingNode(t)
+	proxy, err := (&App{}).newConsoleProxy(&APIClient{EndpointList: breaks.URL + "," + good.URL, Timeout: nodetest.WaitLimit})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,9 +201,9 @@ func TestConsoleFailsOverWithoutRepeatingAPost(t *testing.T) {
 			t.Errorf("a GET while no node responds: status = %d, want 503", got)
 		}
 	}
-	breaks.mu.Lock()
-	defer breaks.mu.Unlock()
-	if again := len(breaks.paths); again < 3 {
+	breaks.Mu.Lock()
+	defer breaks.Mu.Unlock()
+	if again := len(breaks.Paths); again < 3 {
 		t.Errorf("the GETs were not sent to the next node: it was asked %d times", again)
 	}
 }
@@ -224,11 +224,11 @@ func TestConsoleKeepsItsSecretOutOfBrowserArguments(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	a := &app{environ: []string{"DISPLAY=:0"}}
+	a := &App{Environ: []string{"DISPLAY=:0"}}
 	const address = "http://127.0.0.1:4800/open/SECRET"
 	end := a.openBrowser(address)
 	var page string
-	waitUntilNoError(t, "the browser is started", func() error {
+	WaitUntilNoError(t, "the browser is started", func() error {
 		b, err := os.ReadFile(called)
 		page = strings.TrimSpace(string(b))
 		return err

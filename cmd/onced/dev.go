@@ -42,10 +42,10 @@ type devOptions struct {
 	archive    *archive.Settings // nil: none
 	logLevel   string
 	multiplier int
-	out        outputFormat
+	out        OutputFormat
 }
 
-func (a *app) devCommand() *cobra.Command {
+func (a *App) devCommand() *cobra.Command {
 	var o devOptions
 	var archiveURL, archiveKeep string
 	cmd := &cobra.Command{
@@ -69,26 +69,26 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.nodes < 1 || o.nodes > 5 {
-				return usageErrorf("--nodes %d: use 1 to 5 (3 can lose one)", o.nodes)
+				return UsageErrorf("--nodes %d: use 1 to 5 (3 can lose one)", o.nodes)
 			}
 			if cmd.Flags().Changed("port") && (o.port < 1 || localcluster.HTTPPort(o.port, o.nodes)+1 > 65535) {
-				return usageErrorf("--port %d: use 1 to %d", o.port, 65534-netaddr.PortStep*(o.nodes-1))
+				return UsageErrorf("--port %d: use 1 to %d", o.port, 65534-netaddr.PortStep*(o.nodes-1))
 			}
 			if err := o.checkNamespaces(cmd); err != nil {
 				return err
 			}
-			if err := o.readRaftMultiplier(cmd, a.getenv("ONCED_RAFT_MULTIPLIER")); err != nil {
+			if err := o.readRaftMultiplier(cmd, a.Getenv("ONCED_RAFT_MULTIPLIER")); err != nil {
 				return err
 			}
 			var err error
-			baseEvery := a.getenv(envVariableName("archive-base-every"))
+			baseEvery := a.Getenv(EnvVariableName("archive-base-every"))
 			if o.archive, err = archive.ParseSettings(archiveURL, archiveKeep, baseEvery, o.dataDir); err != nil {
-				return startRefusedErrorf("%v", err)
+				return StartRefusedErrorf("%v", err)
 			}
 
 			var level slog.Level
 			if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
-				return usageErrorf("--log-level %s: use debug, info, warn or error", quote(o.logLevel))
+				return UsageErrorf("--log-level %s: use debug, info, warn or error", strconv.Quote(o.logLevel))
 			}
 			var logged slog.LevelVar
 			logged.Set(level)
@@ -99,7 +99,7 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 			}
 
 			server.TuneProcess(cmd.Context())
-			return a.runDevCluster(cmd.Context(), o, newLogger(a.stderr, &logged, false))
+			return a.runDevCluster(cmd.Context(), o, NewLogger(a.Stderr, &logged, false))
 		},
 	}
 
@@ -108,12 +108,12 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 	cmd.Flags().IntVar(&o.port, "port", 0, "HTTP port of the first node (default 4747, or the next free block)")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "data directory (default: in memory)")
 	cmd.Flags().StringSliceVarP(&o.namespaces, "namespace", "n", nil, "namespaces to create at the start, comma-separated")
-	cmd.Flags().StringVar(&archiveURL, "archive", "", archiveUsage)
-	cmd.Flags().StringVar(&archiveKeep, "archive-keep", archive.DefaultKeep, archiveKeepUsage)
+	cmd.Flags().StringVar(&archiveURL, "archive", "", ArchiveUsage)
+	cmd.Flags().StringVar(&archiveKeep, "archive-keep", archive.DefaultKeep, ArchiveKeepUsage)
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "error", "log level: debug, info, warn or error")
 	cmd.Flags().IntVar(&o.multiplier, "raft-multiplier", 1,
 		"multiplier of the 200 ms Raft timeouts, 1 to 10; raise it on a busy machine (env ONCED_RAFT_MULTIPLIER)")
-	o.out.addFlag(cmd)
+	o.out.AddFlag(cmd)
 	return cmd
 }
 
@@ -125,13 +125,13 @@ func (o *devOptions) readRaftMultiplier(cmd *cobra.Command, variable string) (er
 	}
 	o.multiplier, err = strconv.Atoi(given)
 	if err != nil || o.multiplier < 1 || o.multiplier > 10 {
-		return usageErrorf("--raft-multiplier %s: use 1 to 10", quote(given))
+		return UsageErrorf("--raft-multiplier %s: use 1 to 10", strconv.Quote(given))
 	}
 	return nil
 }
 
 // runDevCluster runs all nodes until ctx ends.
-func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logger) error {
+func (a *App) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logger) error {
 	block, notice, err := o.bindPorts()
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 	defer block.Close()
 
 	if notice != "" {
-		fmt.Fprintln(a.stderr, notice)
+		fmt.Fprintln(a.Stderr, notice)
 	}
 	if err := a.printDevStarting(block.Base, o); err != nil {
 		return err
@@ -163,7 +163,7 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 				return
 			}
 		}
-		ready <- o.createNamespaces(readyCtx, o.clusterLayout(block.Base).URLs(), a.stderr)
+		ready <- o.createNamespaces(readyCtx, o.clusterLayout(block.Base).URLs(), a.Stderr)
 	}()
 
 	select {
@@ -171,14 +171,14 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 		if ctx.Err() != nil {
 			return stopDevNodes(instances)
 		}
-		if refused := asExitError(err); refused != nil {
+		if refused := AsExitError(err); refused != nil {
 			return errors.Join(refused, stopDevNodes(instances))
 		}
 		if err == nil {
 			err = a.printDevReady(block.Base, o, status)
 		}
 		if err != nil {
-			return errors.Join(&exitError{exitInternal, fmt.Sprintf("the nodes are not ready: %v", err), ""},
+			return errors.Join(&ExitError{ExitInternal, fmt.Sprintf("the nodes are not ready: %v", err), ""},
 				stopDevNodes(instances))
 		}
 	case e := <-halted:
@@ -203,8 +203,8 @@ func (o *devOptions) bindPorts() (b *localcluster.Block, notice string, err erro
 	}
 	if savedPort != 0 {
 		if port != 0 && port != savedPort {
-			return nil, "", &exitError{
-				exitRefused,
+			return nil, "", &ExitError{
+				ExitRefused,
 				fmt.Sprintf("the data in %s was created with --port %d, which is part of the nodes' addresses",
 					o.dataDir, savedPort),
 				"omit --port, or use another --data-dir",
@@ -220,13 +220,13 @@ func (o *devOptions) bindPorts() (b *localcluster.Block, notice string, err erro
 			if savedPort != 0 {
 				hint = fmt.Sprintf("stop what uses it: the data in %s was created with these ports", o.dataDir)
 			}
-			return nil, "", &exitError{exitRefused, err.Error(), hint}
+			return nil, "", &ExitError{ExitRefused, err.Error(), hint}
 		}
 	} else {
 		var busy error
 		b, busy, err = localcluster.BindFreeBlock(o.nodes)
 		if err != nil {
-			return nil, "", &exitError{exitRefused, "no free ports: " + err.Error(), ""}
+			return nil, "", &ExitError{ExitRefused, "no free ports: " + err.Error(), ""}
 		}
 		if busy != nil {
 			notice = fmt.Sprintf("%v: taking the next free ports, from %d on", busy, b.Base)
@@ -257,15 +257,15 @@ func loadDevPort(dir string, nodes int) (int, error) {
 		return 0, nil
 	}
 	if err != nil {
-		return 0, startRefusedErrorf("--data-dir: %v", err)
+		return 0, StartRefusedErrorf("--data-dir: %v", err)
 	}
 	var n, port int
 	if _, err := fmt.Sscanf(string(b), "nodes %d port %d\n", &n, &port); err != nil || port < 1 || port > 65535 {
-		return 0, startRefusedErrorf("%s is damaged", filepath.Join(dir, devPortFile))
+		return 0, StartRefusedErrorf("%s is damaged", filepath.Join(dir, devPortFile))
 	}
 	if n != nodes {
-		return 0, &exitError{
-			exitRefused,
+		return 0, &ExitError{
+			ExitRefused,
 			fmt.Sprintf("the data in %s was created with --nodes %d", dir, n),
 			fmt.Sprintf("use --nodes %d, or another --data-dir", n),
 		}
@@ -280,7 +280,7 @@ func saveDevPort(dir string, nodes, port int) error {
 			fsowner.ReplaceOptions{Sync: fsowner.SyncFileOnly})
 	}
 	if err != nil {
-		return startRefusedErrorf("--data-dir: %v", err)
+		return StartRefusedErrorf("--data-dir: %v", err)
 	}
 	return nil
 }
@@ -346,8 +346,8 @@ func (o *devOptions) clusterLayout(port int) *localcluster.Plan {
 
 // printDevStarting prints at once what this process does, because the nodes need a moment to
 // start, and some seconds on a busy machine.
-func (a *app) printDevStarting(base int, o devOptions) error {
-	if o.out.json {
+func (a *App) printDevStarting(base int, o devOptions) error {
+	if o.out.JSON {
 		return nil
 	}
 	nodes, where := "1 node", "The data is in memory and is gone when this stops."
@@ -365,23 +365,23 @@ func (a *app) printDevStarting(base int, o devOptions) error {
 	for n, e := range o.clusterLayout(base).URLs() {
 		fmt.Fprintf(&b, "  n%d  %s\n", n+1, e)
 	}
-	_, err := fmt.Fprintln(a.stdout, b.String())
+	_, err := fmt.Fprintln(a.Stdout, b.String())
 	return err
 }
 
 // printDevReady prints that the nodes are ready, and lines to paste that show a replay.
 // The key is new at each start, and the lines run only what has no outcome yet. So they
 // end in a replay, however often they are pasted.
-func (a *app) printDevReady(base int, o devOptions, status idem.ClusterStatus) error {
+func (a *App) printDevReady(base int, o devOptions, status idem.ClusterStatus) error {
 	endpoints := o.clusterLayout(base).URLs()
-	if o.out.json {
-		return a.printJSON(struct {
+	if o.out.JSON {
+		return a.PrintJSON(struct {
 			Endpoints []string `json:"endpoints"`
 		}{endpoints})
 	}
 	try := fmt.Sprintf("%s exec --key charge-%s -- sh -c 'echo card charged by process $$'",
 		executableNameForShell(), strings.ToLower(rand.Text()[:6]))
-	_, err := fmt.Fprintf(a.stdout, `%s
+	_, err := fmt.Fprintf(a.Stdout, `%s
 
 Paste these lines into another terminal. The command runs once. The second time
 it does not run: you get its recorded output.

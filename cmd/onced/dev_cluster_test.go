@@ -16,9 +16,9 @@ import (
 	"github.com/onced/onced/internal/netaddr"
 )
 
-// startDevCluster runs dev in this process until the test ends, and gives the
+// StartDevCluster runs dev in this process until the test ends, and gives the
 // endpoints once it has printed them.
-func (program testProgram) startDevCluster(t testing.TB, args ...string) (endpoints []string, stop func() int) {
+func (program Program) StartDevCluster(t testing.TB, args ...string) (endpoints []string, stop func() int) {
 	t.Helper()
 	var stdout, stderr testio.Buffer
 	t.Cleanup(func() {
@@ -28,9 +28,9 @@ func (program testProgram) startDevCluster(t testing.TB, args ...string) (endpoi
 	})
 
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{nodetest.LongRaftTimeoutsEnv}}
+	a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr, Environ: []string{nodetest.LongRaftTimeoutsEnv}}
 	done := make(chan int, 1)
-	go func() { done <- a.run(ctx, program, append([]string{"dev", "-o", "json"}, args...)...) }()
+	go func() { done <- a.Run(ctx, program, append([]string{"dev", "-o", "json"}, args...)...) }()
 
 	ended := false
 	stop = func() int {
@@ -53,7 +53,7 @@ func (program testProgram) startDevCluster(t testing.TB, args ...string) (endpoi
 	var ready struct {
 		Endpoints []string `json:"endpoints"`
 	}
-	waitUntilNoError(t, "dev is ready", func() error {
+	WaitUntilNoError(t, "dev is ready", func() error {
 		select {
 		case code := <-done:
 			ended = true
@@ -89,9 +89,9 @@ func waitUntilNodePortsAreFree(t testing.TB, endpoints []string) {
 	}
 }
 
-// freePortBlock returns a base port whose block of n nodes is free just now.
-func freePortBlock(t testing.TB, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
+// FreePortBlock returns a base port whose block of n nodes is free just now.
+func FreePortBlock(t testing.TB, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
 
-// deadEndpoint returns an endpoint that refuses connections. The port of a closed
+// DeadEndpoint returns an endpoint that refuses connections. The port of a closed
 // httptest server would not do: the kernel may give it to the next one.
-func deadEndpoint(t testing.TB) string { return "http://" + nodetest.Address(freePortBlock(t, 1)) }
+func DeadEndpoint(t testing.TB) string { return "http://" + nodetest.Address(FreePortBlock(t, 1)) }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,12 +17,12 @@ import (
 // checkNamespaces refuses a bad name before any node starts.
 func (o *devOptions) checkNamespaces(cmd *cobra.Command) error {
 	if cmd.Flags().Changed("namespace") && len(o.namespaces) == 0 {
-		return usageErrorf("--namespace is empty: name at least one, such as shop")
+		return UsageErrorf("--namespace is empty: name at least one, such as shop")
 	}
 	for i, name := range o.namespaces {
 		o.namespaces[i] = strings.TrimSpace(name)
 		if err := idem.CheckNamespace(o.namespaces[i]); err != nil {
-			return usageErrorf("--namespace %s: %s", quote(name), err.Detail)
+			return UsageErrorf("--namespace %s: %s", strconv.Quote(name), err.Detail)
 		}
 	}
 	return nil
@@ -31,21 +32,21 @@ func (o *devOptions) checkNamespaces(cmd *cobra.Command) error {
 // environment, whose token and lineage are for another cluster. It reports to stderr a new namespace
 // that forgets its keys, as one does in the data of a lower feature level.
 func (o *devOptions) createNamespaces(ctx context.Context, endpoints []string, stderr io.Writer) error {
-	client := apiClient{endpointList: strings.Join(endpoints, ","), timeout: devReadyTimeout}
-	withoutEnvironment := &app{}
+	client := APIClient{EndpointList: strings.Join(endpoints, ","), Timeout: devReadyTimeout}
+	withoutEnvironment := &App{}
 	for _, name := range o.namespaces {
-		_, err := client.do(ctx, withoutEnvironment, http.MethodGet, namespaceAPIPath(name), nil, 0)
-		if hasErrorCode(err, idem.CodeNamespaceNotFound) {
+		_, err := client.Do(ctx, withoutEnvironment, http.MethodGet, NamespaceAPIPath(name), nil, 0)
+		if HasErrorCode(err, idem.CodeNamespaceNotFound) {
 			var r *apicall.Response
 			var made idem.Namespace
-			r, err = client.do(ctx, withoutEnvironment, http.MethodPut, namespaceAPIPath(name), []byte("{}"), 0)
-			if err == nil && unmarshalResponse(r, &made) == nil && !policyKeepsKeysForever(&made.Policy) {
-				fmt.Fprintln(stderr, describeWhenKeysAreForgotten(&made))
+			r, err = client.Do(ctx, withoutEnvironment, http.MethodPut, NamespaceAPIPath(name), []byte("{}"), 0)
+			if err == nil && UnmarshalResponse(r, &made) == nil && !PolicyKeepsKeysForever(&made.Policy) {
+				fmt.Fprintln(stderr, DescribeWhenKeysAreForgotten(&made))
 			}
 		}
-		if hasErrorCode(err, idem.CodeNamespaceRetired) {
-			return &exitError{
-				exitRefused,
+		if HasErrorCode(err, idem.CodeNamespaceRetired) {
+			return &ExitError{
+				ExitRefused,
 				"the namespace " + name + " was deleted, and its name cannot be used again",
 				"use another name, or another --data-dir",
 			}

@@ -19,15 +19,15 @@ func TestDevCreatesNamespaces(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	flags := []string{"--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)), "--data-dir", t.TempDir()}
-	endpoints, stop := program.startDevCluster(t, append(flags, "--namespace", "shop, mail", "-n", "gone")...)
+	flags := []string{"--nodes", "1", "--port", strconv.Itoa(FreePortBlock(t, 1)), "--data-dir", t.TempDir()}
+	endpoints, stop := program.StartDevCluster(t, append(flags, "--namespace", "shop, mail", "-n", "gone")...)
 	run := func(args ...string) string {
 		t.Helper()
-		got := program.run(t, []string{"ONCED_ENDPOINTS=" + endpoints[0]}, "", args...)
-		if got.code != exitOK {
+		got := program.Run(t, []string{"ONCED_ENDPOINTS=" + endpoints[0]}, "", args...)
+		if got.Code != ExitOK {
 			t.Fatalf("onced %v: %+v, want exit code 0", args, got)
 		}
-		return got.stdout
+		return got.Stdout
 	}
 	run("reserve", "order-7001", "-n", "mail", "--request", "1")
 	run("ns", "set", "shop", "--ttl", "72h")
@@ -35,20 +35,20 @@ func TestDevCreatesNamespaces(t *testing.T) {
 	before := run("ns", "get", "shop", "-o", "json")
 	stop()
 
-	_, stop = program.startDevCluster(t, append(flags, "-n", "shop,later")...)
+	_, stop = program.StartDevCluster(t, append(flags, "-n", "shop,later")...)
 	if after := run("ns", "get", "shop", "-o", "json"); after != before {
 		t.Errorf("a second start has changed the namespace from\n%sto\n%s", before, after)
 	}
 	run("ns", "get", "later")
 	stop()
 
-	got := program.run(t, nil, "", append([]string{"dev", "-n", "gone"}, flags...)...)
-	if got.code != exitRefused || !strings.Contains(got.stderr, "gone was deleted") {
+	got := program.Run(t, nil, "", append([]string{"dev", "-n", "gone"}, flags...)...)
+	if got.Code != ExitRefused || !strings.Contains(got.Stderr, "gone was deleted") {
 		t.Errorf("dev -n with a deleted namespace: %+v, want exit code 78 and the cause", got)
 	}
 	for _, name := range []string{"", "a b", "shop,", "../x"} {
-		got := program.run(t, nil, "", append([]string{"dev", "-n", name}, flags...)...)
-		if got.code != exitUsage || !strings.Contains(got.stderr, "--namespace") || got.stdout != "" {
+		got := program.Run(t, nil, "", append([]string{"dev", "-n", name}, flags...)...)
+		if got.Code != ExitUsage || !strings.Contains(got.Stderr, "--namespace") || got.Stdout != "" {
 			t.Errorf("dev -n %q: %+v, want only a usage error about --namespace", name, got)
 		}
 	}

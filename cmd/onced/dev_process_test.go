@@ -15,7 +15,7 @@ import (
 // the command runs at the first paste alone.
 func TestDevExampleCommandsRunOnceAndThenReplay(t *testing.T) {
 	t.Parallel()
-	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(freePortBlock(t, 3)))
+	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(FreePortBlock(t, 3)))
 	var stdout, stderr testio.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Start(); err != nil {
@@ -28,7 +28,7 @@ func TestDevExampleCommandsRunOnceAndThenReplay(t *testing.T) {
 		}
 	})
 
-	waitUntilNoError(t, "dev is ready", func() error {
+	WaitUntilNoError(t, "dev is ready", func() error {
 		if !strings.Contains(stdout.String(), "Ctrl-C stops") {
 			return fmt.Errorf("printed %q, %q", stdout.String(), stderr.String())
 		}

@@ -18,8 +18,8 @@ func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	base := freePortBlock(t, 3)
-	endpoints, stop := program.startDevCluster(t, "--port", strconv.Itoa(base))
+	base := FreePortBlock(t, 3)
+	endpoints, stop := program.StartDevCluster(t, "--port", strconv.Itoa(base))
 	for n, e := range endpoints {
 		if want := "http://127.0.0.1:" + strconv.Itoa(base+10*n); e != want {
 			t.Errorf("endpoint %d is %s, want %s", n, e, want)
@@ -33,55 +33,55 @@ func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
 			t.Errorf("%s/readyz: status = %s, want 200", e, res.Status)
 		}
 	}
-	on := func(n int, args ...string) commandResult {
+	on := func(n int, args ...string) Result {
 		t.Helper()
-		return program.run(t, nil, "", append(args, "--endpoints", endpoints[n-1])...)
+		return program.Run(t, nil, "", append(args, "--endpoints", endpoints[n-1])...)
 	}
-	expect := func(got commandResult, code int, in string) {
+	expect := func(got Result, code int, in string) {
 		t.Helper()
-		if got.code != code || !strings.Contains(got.stdout+got.stderr, in) {
-			t.Errorf("exit %d, want %d and %q:\n%s%s", got.code, code, in, got.stdout, got.stderr)
+		if got.Code != code || !strings.Contains(got.Stdout+got.Stderr, in) {
+			t.Errorf("exit %d, want %d and %q:\n%s%s", got.Code, code, in, got.Stdout, got.Stderr)
 		}
 	}
 	request := []string{"--request", `{"amount":10}`}
-	reserve := func(n int, more ...string) commandResult {
+	reserve := func(n int, more ...string) Result {
 		t.Helper()
 		return on(n, append([]string{"reserve", "order-0001"}, more...)...)
 	}
 
 	got := reserve(1, append(request, "-o", "json", "--attempt-id", "attempt-0123456789")...)
-	expect(got, exitOK, `"outcome":"reserved"`)
+	expect(got, ExitOK, `"outcome":"reserved"`)
 	var answer idem.Answer
-	if err := unmarshalResponse(&apicall.Response{Body: []byte(got.stdout)}, &answer); err != nil {
+	if err := UnmarshalResponse(&apicall.Response{Body: []byte(got.Stdout)}, &answer); err != nil {
 		t.Fatal(err)
 	}
-	expect(reserve(2, append(request, "--attempt-id", "attempt-0123456789")...), exitOK, "(resumed)")
-	expect(reserve(3, request...), exitInFlight, "idempotency_in_flight")
-	expect(reserve(2, "--request", `{"amount":11}`), exitConflict, "idempotency_key_conflict")
-	expect(on(3, "commit", "order-0001", "--token", "1"), exitConflict, "idempotency_stale_token")
-	expect(on(3, "commit", "order-0001", "--token", answer.Token, "--response", "{}"), exitOK, "committed")
-	expect(reserve(1, request...), exitOK, "replayed")
-	expect(reserve(2, append(request, "-o", "json")...), exitOK, `"response":{}`)
-	expect(on(2, "key", "get", "order-0001"), exitOK, "committed")
-	expect(on(1, "key", "get", "order-9999"), exitNotFound, "idempotency_not_found")
-	expect(on(1, "release", "order-0001", "--token", answer.Token), exitConflict, "idempotency_already_settled")
-	expect(on(1, "reserve", "short"), exitUsage, "idempotency_key_invalid")
-	expect(on(1, "reserve", "order-0002", "-n", "nowhere"), exitNotFound, "namespace_not_found")
-	waitUntilNoError(t, "the cluster can lose a node", func() error { // on a busy machine it may be electing
-		if got := on(2, "node", "ls"); got.code != exitOK || !strings.Contains(got.stdout+got.stderr, "can lose 1 more") {
+	expect(reserve(2, append(request, "--attempt-id", "attempt-0123456789")...), ExitOK, "(resumed)")
+	expect(reserve(3, request...), ExitInFlight, "idempotency_in_flight")
+	expect(reserve(2, "--request", `{"amount":11}`), ExitConflict, "idempotency_key_conflict")
+	expect(on(3, "commit", "order-0001", "--token", "1"), ExitConflict, "idempotency_stale_token")
+	expect(on(3, "commit", "order-0001", "--token", answer.Token, "--response", "{}"), ExitOK, "committed")
+	expect(reserve(1, request...), ExitOK, "replayed")
+	expect(reserve(2, append(request, "-o", "json")...), ExitOK, `"response":{}`)
+	expect(on(2, "key", "get", "order-0001"), ExitOK, "committed")
+	expect(on(1, "key", "get", "order-9999"), ExitNotFound, "idempotency_not_found")
+	expect(on(1, "release", "order-0001", "--token", answer.Token), ExitConflict, "idempotency_already_settled")
+	expect(on(1, "reserve", "short"), ExitUsage, "idempotency_key_invalid")
+	expect(on(1, "reserve", "order-0002", "-n", "nowhere"), ExitNotFound, "namespace_not_found")
+	WaitUntilNoError(t, "the cluster can lose a node", func() error { // on a busy machine it may be electing
+		if got := on(2, "node", "ls"); got.Code != ExitOK || !strings.Contains(got.Stdout+got.Stderr, "can lose 1 more") {
 			return fmt.Errorf("%+v", got)
 		}
 		return nil
 	})
 
 	// A second cluster on the same ports is refused, and the port is named.
-	busy := program.run(t, nil, "", "dev", "--port", strconv.Itoa(base))
-	expect(busy, exitRefused, fmt.Sprintf("port %d ", base))
+	busy := program.Run(t, nil, "", "dev", "--port", strconv.Itoa(base))
+	expect(busy, ExitRefused, fmt.Sprintf("port %d ", base))
 
-	if code := stop(); code != exitOK {
+	if code := stop(); code != ExitOK {
 		t.Errorf("dev after Ctrl-C: exit code %d, want 0", code)
 	}
-	if got := on(1, "node", "ls"); got.code != exitUnavailable || !strings.Contains(got.stderr, "onced dev") {
+	if got := on(1, "node", "ls"); got.Code != ExitUnavailable || !strings.Contains(got.Stderr, "onced dev") {
 		t.Errorf("node ls after dev has stopped: %+v, want exit code 3 and a hint at onced dev", got)
 	}
 }
@@ -95,31 +95,31 @@ func TestDevKeepsItsDataAcrossARestart(t *testing.T) {
 	t.Parallel()
 
 	dir := t.TempDir()
-	base := strconv.Itoa(freePortBlock(t, 3))
-	endpoints, stop := program.startDevCluster(t, "--port", base, "--data-dir", dir)
+	base := strconv.Itoa(FreePortBlock(t, 3))
+	endpoints, stop := program.StartDevCluster(t, "--port", base, "--data-dir", dir)
 	list := strings.Join(endpoints, ",")
-	got := program.run(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list)
+	got := program.Run(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list)
 	var answer idem.Answer
-	if err := unmarshalResponse(&apicall.Response{Body: []byte(got.stdout)}, &answer); err != nil {
+	if err := UnmarshalResponse(&apicall.Response{Body: []byte(got.Stdout)}, &answer); err != nil {
 		t.Fatalf("reserve: %+v (%v), want a JSON response", got, err)
 	}
-	if got := program.run(t, nil, "", "commit", "order-0001", "--token", answer.Token, "--response", "7", "--endpoints", list); got.code != exitOK {
+	if got := program.Run(t, nil, "", "commit", "order-0001", "--token", answer.Token, "--response", "7", "--endpoints", list); got.Code != ExitOK {
 		t.Fatalf("commit: %+v, want exit code 0", got)
 	}
-	if code := stop(); code != exitOK {
+	if code := stop(); code != ExitOK {
 		t.Fatalf("dev after Ctrl-C: exit code %d, want 0", code)
 	}
 
-	again, stop := program.startDevCluster(t, "--data-dir", dir)
+	again, stop := program.StartDevCluster(t, "--data-dir", dir)
 	if strings.Join(again, ",") != list {
 		t.Errorf("endpoints after a restart = %s, want %s", again, list)
 	}
-	if got := program.run(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list); got.code != exitOK ||
-		!strings.Contains(got.stdout, `"response":7`) {
+	if got := program.Run(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list); got.Code != ExitOK ||
+		!strings.Contains(got.Stdout, `"response":7`) {
 		t.Errorf("reserve after a restart: %+v, want a replay of the response 7", got)
 	}
 
-	if code := stop(); code != exitOK {
+	if code := stop(); code != ExitOK {
 		t.Errorf("restarted dev after Ctrl-C: exit code %d, want 0", code)
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 4 {
@@ -136,14 +136,14 @@ func TestDevStartsTheRequestedNumberOfNodes(t *testing.T) {
 	for _, n := range []int{1, 2, 5} {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			t.Parallel()
-			endpoints, stop := program.startDevCluster(t, "--nodes", strconv.Itoa(n), "--port", strconv.Itoa(freePortBlock(t, n)))
+			endpoints, stop := program.StartDevCluster(t, "--nodes", strconv.Itoa(n), "--port", strconv.Itoa(FreePortBlock(t, n)))
 			if len(endpoints) != n {
 				t.Errorf("dev printed the endpoints %s, want %d", endpoints, n)
 			}
-			if got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[n-1]); got.code != exitOK {
+			if got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[n-1]); got.Code != ExitOK {
 				t.Errorf("reserve on the last node: %+v, want exit code 0", got)
 			}
-			if code := stop(); code != exitOK {
+			if code := stop(); code != ExitOK {
 				t.Errorf("dev after Ctrl-C: exit code %d, want 0", code)
 			}
 		})

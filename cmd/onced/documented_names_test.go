@@ -22,7 +22,7 @@ const alertsPagePath = "../../docs/repair/alerts.md"
 // Every command that a message tells people to type exists.
 func TestMessagesNameRealCommands(t *testing.T) {
 	t.Parallel()
-	root := rootCommand(&app{})
+	root := rootCommand(&App{})
 	named := regexp.MustCompile(`(?:: |"|, |and )onced ((?:[a-z]+ ?)+)`)
 	seen := 0
 
@@ -72,8 +72,8 @@ func TestRepairPagesNameRealMetricsAndAllChecks(t *testing.T) {
 	text := string(b) + string(checksPage)
 
 	// Two nodes, for the figures about peers.
-	endpoints, _ := program.startDevCluster(t, "--nodes", "2", "--port", strconv.Itoa(freePortBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
-	if got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[0]); got.code != exitOK {
+	endpoints, _ := program.StartDevCluster(t, "--nodes", "2", "--port", strconv.Itoa(FreePortBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
+	if got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[0]); got.Code != ExitOK {
 		t.Fatalf("reserve: %+v, want exit code 0", got)
 	}
 	get := func(path string) string {

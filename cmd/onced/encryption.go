@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/internal/encryption"
 )
 
-func (a *app) encryptionCommand() *cobra.Command {
+func (a *App) encryptionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "encryption",
 		Short: "Encrypt stored responses, and rotate the key",
@@ -26,13 +26,13 @@ rotates. Keep an old key in the file for as long as the status says that it is n
 			"  onced encryption activate\n" +
 			"  onced encryption status",
 		Args: cobra.ArbitraryArgs,
-		RunE: showHelpOrRejectSubcommand,
+		RunE: ShowHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(a.encryptionKeygenCommand(), a.encryptionActivateCommand(), a.encryptionStatusCommand())
 	return cmd
 }
 
-func (a *app) encryptionKeygenCommand() *cobra.Command {
+func (a *App) encryptionKeygenCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "keygen",
 		Short:   "Print a new random key, as a line for the key file",
@@ -40,14 +40,14 @@ func (a *app) encryptionKeygenCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			// The file that it is appended to may end in a comment without a line break.
-			_, err := fmt.Fprint(a.stdout, "\n", encryption.NewKey().Line(time.Now()))
+			_, err := fmt.Fprint(a.Stdout, "\n", encryption.NewKey().Line(time.Now()))
 			return err
 		},
 	}
 }
 
-func (a *app) encryptionStatusCommand() *cobra.Command {
-	var client apiClient
+func (a *App) encryptionStatusCommand() *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:     "status",
 		Short:   "Show the current key, until when each key is needed, and which nodes lack it",
@@ -56,49 +56,49 @@ func (a *app) encryptionStatusCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			status, err := a.fetchFreshClusterStatus(cmd.Context(), &client)
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "encryption"}, client.out)
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "encryption"}, client.Out)
 			}
-			if err := a.printEncryptionStatus(status.Encryption, status.Nodes, client.out.json); err != nil || client.out.json {
+			if err := a.printEncryptionStatus(status.Encryption, status.Nodes, client.Out.JSON); err != nil || client.Out.JSON {
 				return err
 			}
 
-			if !canCommitWrites(status) {
-				fmt.Fprintln(a.stdout, "\nThe cluster decides no writes, so this may be outdated: remove no key now.")
+			if !CanCommitWrites(status) {
+				fmt.Fprintln(a.Stdout, "\nThe cluster decides no writes, so this may be outdated: remove no key now.")
 			}
 			for _, n := range status.Nodes {
 				if n.Role == "unreachable" {
-					fmt.Fprintf(a.stdout, "\n%s does not respond, so its keys are not known.\n", n.ID)
+					fmt.Fprintf(a.Stdout, "\n%s does not respond, so its keys are not known.\n", n.ID)
 				}
 			}
 			return nil
 		},
 	}
 
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // fetchFreshClusterStatus returns the status of the cluster. A node that is behind could report a
 // needed encryption key as unneeded, so a strong read comes first if that is possible.
-func (a *app) fetchFreshClusterStatus(ctx context.Context, client *apiClient) (*idem.ClusterStatus, error) {
-	client, r, err := a.findNodeThatKnowsLeader(ctx, client)
+func (a *App) fetchFreshClusterStatus(ctx context.Context, client *APIClient) (*idem.ClusterStatus, error) {
+	client, r, err := a.FindNodeThatKnowsLeader(ctx, client)
 	if err != nil {
 		return nil, err
 	}
 	status := new(idem.ClusterStatus)
-	if err := unmarshalResponse(r, status); err != nil || !canCommitWrites(status) {
+	if err := UnmarshalResponse(r, status); err != nil || !CanCommitWrites(status) {
 		return status, err
 	}
 	one := *client
-	one.endpointList, _, _ = strings.Cut(client.endpointList, ",")
-	if _, err := one.do(ctx, a, "GET", "/v1/namespaces?limit=1", nil, 0); err != nil {
+	one.EndpointList, _, _ = strings.Cut(client.EndpointList, ",")
+	if _, err := one.Do(ctx, a, "GET", "/v1/namespaces?limit=1", nil, 0); err != nil {
 		return nil, err
 	}
-	if r, err = one.do(ctx, a, "GET", "/v1/cluster", nil, 0); err != nil {
+	if r, err = one.Do(ctx, a, "GET", "/v1/cluster", nil, 0); err != nil {
 		return nil, err
 	}
 	status = new(idem.ClusterStatus)
-	return status, unmarshalResponse(r, status)
+	return status, UnmarshalResponse(r, status)
 }
 
 // activateEncryptionKeyRequest is the body of POST /v1/cluster/encryption.
@@ -112,8 +112,8 @@ type activateEncryptionKeyRequest struct {
 // activateRetryInterval is the pause between two tries, while the nodes have not read a new key.
 const activateRetryInterval = 250 * time.Millisecond
 
-func (a *app) encryptionActivateCommand() *cobra.Command {
-	var client apiClient
+func (a *App) encryptionActivateCommand() *cobra.Command {
+	var client APIClient
 	var body activateEncryptionKeyRequest
 	var wait time.Duration
 	cmd := &cobra.Command{
@@ -128,7 +128,7 @@ their keys, and encryption cannot be turned off again.`,
 			if len(args) == 1 {
 				id, err := encryption.ParseID(args[0]) // a key that is given by mistake is not sent
 				if err != nil {
-					return usageErrorf("KEY_ID %v", err)
+					return UsageErrorf("KEY_ID %v", err)
 				}
 				body.Key = id.String()
 			}
@@ -138,14 +138,14 @@ their keys, and encryption cannot be turned off again.`,
 				state, err = a.acceptUnusedCurrentKey(cmd.Context(), &client)
 			}
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "encryption activate"}, client.out)
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "encryption activate"}, client.Out)
 			}
 
 			var status idem.ClusterStatus
-			if r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0); err == nil {
-				_ = unmarshalResponse(r, &status) // the key is current in any case
+			if r, err := client.Do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0); err == nil {
+				_ = UnmarshalResponse(r, &status) // the key is current in any case
 			}
-			return a.printEncryptionStatus(state, status.Nodes, client.out.json)
+			return a.printEncryptionStatus(state, status.Nodes, client.Out.JSON)
 		},
 	}
 
@@ -154,13 +154,13 @@ their keys, and encryption cannot be turned off again.`,
 	cmd.Flags().DurationVar(&wait, "wait", 3*time.Second, "how long to wait until the nodes have read the key")
 	cmd.Flags().StringVar(&body.Reason, "reason", "", "reason, for the audit trail")
 	cmd.Flags().StringVar(&body.Actor, "actor", "", "your name, for the audit trail")
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // activateEncryptionKeyWithRetries tries again while a node may still have to read its key file.
-func (a *app) activateEncryptionKeyWithRetries(
-	ctx context.Context, client *apiClient, body activateEncryptionKeyRequest, wait time.Duration,
+func (a *App) activateEncryptionKeyWithRetries(
+	ctx context.Context, client *APIClient, body activateEncryptionKeyRequest, wait time.Duration,
 ) (*idem.Encryption, error) {
 	for until := time.Now().Add(wait); ; {
 		state, err := a.activateEncryptionKey(ctx, client, body)
@@ -175,8 +175,8 @@ func (a *app) activateEncryptionKeyWithRetries(
 	}
 }
 
-func (a *app) activateEncryptionKey(
-	ctx context.Context, client *apiClient, body activateEncryptionKeyRequest,
+func (a *App) activateEncryptionKey(
+	ctx context.Context, client *APIClient, body activateEncryptionKeyRequest,
 ) (*idem.Encryption, error) {
 	if body.Key == "" {
 		status, err := a.fetchFreshClusterStatus(ctx, client)
@@ -187,16 +187,16 @@ func (a *app) activateEncryptionKey(
 			return nil, err
 		}
 	}
-	sent, err := marshalBody(body)
+	sent, err := MarshalBody(body)
 	if err != nil {
 		return nil, err
 	}
-	r, err := client.do(ctx, a, "POST", "/v1/cluster/encryption", sent, 0)
+	r, err := client.Do(ctx, a, "POST", "/v1/cluster/encryption", sent, 0)
 	if err != nil {
 		return nil, err
 	}
 	state := new(idem.Encryption)
-	return state, unmarshalResponse(r, state)
+	return state, UnmarshalResponse(r, state)
 }
 
 // isActivationBlockedByKeyFiles reports whether the key files of the nodes keep a key from being activated.
@@ -204,18 +204,18 @@ func isActivationBlockedByKeyFiles(err error) bool {
 	if p, ok := errors.AsType[*apicall.Refusal](err); ok {
 		return p.Problem.Code == idem.CodeNodeConflict
 	}
-	e, ok := errors.AsType[*exitError](err)
-	return ok && e.code == exitConflict
+	e, ok := errors.AsType[*ExitError](err)
+	return ok && e.Code == ExitConflict
 }
 
-var errNoNewEncryptionKey = &exitError{
-	exitConflict, "no key file ends with a new key, so nothing was changed",
+var errNoNewEncryptionKey = &ExitError{
+	ExitConflict, "no key file ends with a new key, so nothing was changed",
 	"add a key at the end of each file, or name one by its id; see: onced encryption status",
 }
 
 // acceptUnusedCurrentKey lets an activation succeed that has been done already, as by the start of a new
 // cluster: the last key of the files is current, and is so new that it has encrypted nothing.
-func (a *app) acceptUnusedCurrentKey(ctx context.Context, client *apiClient) (*idem.Encryption, error) {
+func (a *App) acceptUnusedCurrentKey(ctx context.Context, client *APIClient) (*idem.Encryption, error) {
 	s, err := a.fetchFreshClusterStatus(ctx, client)
 	if err != nil {
 		return nil, err
@@ -225,7 +225,7 @@ func (a *app) acceptUnusedCurrentKey(ctx context.Context, client *apiClient) (*i
 	}) {
 		return nil, errNoNewEncryptionKey
 	}
-	fmt.Fprintln(a.stderr, "the last key of the key files is current already, so nothing was changed")
+	fmt.Fprintln(a.Stderr, "the last key of the key files is current already, so nothing was changed")
 	return s.Encryption, nil
 }
 
@@ -233,8 +233,8 @@ func (a *app) acceptUnusedCurrentKey(ctx context.Context, client *apiClient) (*i
 // Otherwise an operator whose new key has not arrived would believe that it is in use.
 func findEncryptionKeyToActivate(s *idem.ClusterStatus) (string, error) {
 	if s.Encryption == nil {
-		return "", &exitError{
-			exitConflict, "no node has an encryption key",
+		return "", &ExitError{
+			ExitConflict, "no node has an encryption key",
 			"make one with onced encryption keygen, and name its file in the setting encryption-key-file of every node",
 		}
 	}
@@ -250,8 +250,8 @@ func findEncryptionKeyToActivate(s *idem.ClusterStatus) (string, error) {
 	case 1:
 		return last[0], nil
 	}
-	return "", &exitError{
-		exitConflict,
+	return "", &ExitError{
+		ExitConflict,
 		"the key files end with different keys: " + strings.Join(last, ", "),
 		"give every node the same file",
 	}
@@ -286,21 +286,21 @@ func describeEncryptionKeyState(k idem.EncryptionKey, current string, nodes []id
 	return "not needed"
 }
 
-func (a *app) printEncryptionStatus(e *idem.Encryption, nodes []idem.NodeStatus, asJSON bool) error {
+func (a *App) printEncryptionStatus(e *idem.Encryption, nodes []idem.NodeStatus, asJSON bool) error {
 	if e == nil {
 		e = &idem.Encryption{}
 	}
 	if asJSON {
-		return a.printJSON(e)
+		return a.PrintJSON(e)
 	}
-	if _, err := fmt.Fprintln(a.stdout, encryptionStatusLine(e)); err != nil || len(e.Keys) == 0 {
+	if _, err := fmt.Fprintln(a.Stdout, EncryptionStatusLine(e)); err != nil || len(e.Keys) == 0 {
 		return err
 	}
 	lines := []string{"KEY\tSTATE\tMISSING ON"}
 	for _, k := range e.Keys {
 		lines = append(lines,
-			k.ID+"\t"+describeEncryptionKeyState(k, e.CurrentKey, nodes)+"\t"+orDash(strings.Join(k.MissingOn, ", ")))
+			k.ID+"\t"+describeEncryptionKeyState(k, e.CurrentKey, nodes)+"\t"+OrDash(strings.Join(k.MissingOn, ", ")))
 	}
-	fmt.Fprintln(a.stdout)
-	return printTableFittedToTerminal(a.stdout, lines...)
+	fmt.Fprintln(a.Stdout)
+	return PrintTableFittedToTerminal(a.Stdout, lines...)
 }

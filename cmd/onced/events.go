@@ -28,9 +28,9 @@ const leaderlessTimeout = 3 * time.Second
 // eventReconnectDelay is the pause before the next node is asked.
 const eventReconnectDelay = 300 * time.Millisecond
 
-func (a *app) eventsCommand() *cobra.Command {
+func (a *App) eventsCommand() *cobra.Command {
 	var (
-		client                          apiClient
+		client                          APIClient
 		namespace, kind, key, lastEvent string
 	)
 	cmd := &cobra.Command{
@@ -49,8 +49,8 @@ leader_dropped, node_lost, node_back.
   onced events -o json >>events.jsonl`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			query := newQuery("namespace", namespace, "kind", kind, "key", key)
-			return a.followEvents(cmd.Context(), &client, withQuery("/v1/events", query), lastEvent)
+			query := NewQuery("namespace", namespace, "kind", kind, "key", key)
+			return a.followEvents(cmd.Context(), &client, WithQuery("/v1/events", query), lastEvent)
 		},
 	}
 	flags := cmd.Flags()
@@ -59,14 +59,14 @@ leader_dropped, node_lost, node_back.
 	flags.StringVar(&kind, "kind", "", "filter by kind of event")
 	flags.StringVar(&key, "key", "", "filter by key")
 	flags.StringVar(&lastEvent, "after", "", "start after the event with this id")
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // followEvents prints events until ctx ends, which is not an error. It asks one node
 // after the other, each for the events after the last one received.
-func (a *app) followEvents(ctx context.Context, client *apiClient, path, after string) error {
-	caller, err := client.newCaller(a)
+func (a *App) followEvents(ctx context.Context, client *APIClient, path, after string) error {
+	caller, err := client.NewCaller(a)
 	if err != nil {
 		return err
 	}
@@ -83,15 +83,15 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path, after s
 		if ctx.Err() != nil {
 			return nil
 		}
-		if exitCodeForError(err) != exitUnavailable {
+		if ExitCodeForError(err) != ExitUnavailable {
 			if _, refused := errors.AsType[*apicall.Refusal](err); refused {
-				return a.explainCallError(err, errorHintSubject{verb: "events"}, client.out)
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "events"}, client.Out)
 			}
 			return err
 		}
 
 		if responded && !wasLeaderless || !lossReported {
-			fmt.Fprintf(a.stderr, "lost the stream from %s, reconnecting: %v\n", endpoints[0], err)
+			fmt.Fprintf(a.Stderr, "lost the stream from %s, reconnecting: %v\n", endpoints[0], err)
 		}
 		lossReported = true
 		endpoints = append(endpoints[1:], endpoints[0])
@@ -106,14 +106,14 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path, after s
 // printEventsFromOneNode prints the events of one node until the stream breaks. *leaderless says whether
 // the last node that responded knew no leader. It is kept between calls, so that a missing
 // leader is printed once, and not for each node.
-func (a *app) printEventsFromOneNode(
-	ctx context.Context, caller apicall.SinglePassCaller, client *apiClient, path string, leaderless *bool,
+func (a *App) printEventsFromOneNode(
+	ctx context.Context, caller apicall.SinglePassCaller, client *APIClient, path string, leaderless *bool,
 ) (responded bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	res, err := caller.Do(ctx, &apicall.Request{Method: http.MethodGet, Path: path, Stream: true})
 	if noResponse, ok := errors.AsType[*apicall.NoResponseError](err); ok {
-		noResponse.Err = rootCause(noResponse.Err)
+		noResponse.Err = RootCause(noResponse.Err)
 	}
 	if err != nil {
 		return false, err
@@ -139,7 +139,7 @@ func (a *app) printEventsFromOneNode(
 			err = ended
 		}
 		if err != nil {
-			return true, &apicall.NoResponseError{Err: rootCause(err)}
+			return true, &apicall.NoResponseError{Err: RootCause(err)}
 		}
 		idleTimer.Reset(eventStreamIdleTimeout)
 		if !event.parseLine(strings.TrimRight(line, "\r\n")) {
@@ -163,7 +163,7 @@ func (a *app) printEventsFromOneNode(
 			*leaderless = false
 		}
 		if !alreadyPrinted {
-			if err := a.printEvent(&event, client.out); err != nil {
+			if err := a.printEvent(&event, client.Out); err != nil {
 				return true, err
 			}
 		}
@@ -189,44 +189,44 @@ func (e *serverSentEvent) parseLine(line string) bool {
 	return line == "" && e.data != ""
 }
 
-func (a *app) printEvent(from *serverSentEvent, out outputFormat) error {
+func (a *App) printEvent(from *serverSentEvent, out OutputFormat) error {
 	var e struct {
 		idem.Event
 		Missed int64 `json:"missed"` // for a gap; 0: unknown
 	}
-	if err := unmarshalResponse(&apicall.Response{Body: []byte(from.data)}, &e); err != nil {
+	if err := UnmarshalResponse(&apicall.Response{Body: []byte(from.data)}, &e); err != nil {
 		return err
 	}
 
 	gap := from.kind == "gap"
-	if out.json {
+	if out.JSON {
 		if gap {
-			_, err := fmt.Fprintf(a.stdout, "{\"kind\":\"gap\",\"missed\":%d}\n", e.Missed)
+			_, err := fmt.Fprintf(a.Stdout, "{\"kind\":\"gap\",\"missed\":%d}\n", e.Missed)
 			return err
 		}
-		return a.printJSON(jsontext.Value(from.data))
+		return a.PrintJSON(jsontext.Value(from.data))
 	}
 
 	if gap {
 		missed := "some"
 		if e.Missed > 0 {
-			missed = formatThousands(e.Missed)
+			missed = FormatThousands(e.Missed)
 		}
-		_, err := fmt.Fprintf(a.stdout, "MISSED: %s events. "+
+		_, err := fmt.Fprintf(a.Stdout, "MISSED: %s events. "+
 			"See onced uncertain for keys that need an operator, and onced audit for operators' actions\n", missed)
 		return err
 	}
 
 	var what []string
 	if e.Count > 1 {
-		what = append(what, formatThousands(e.Count)+" times")
+		what = append(what, FormatThousands(e.Count)+" times")
 	}
 	for _, more := range []string{strings.TrimSpace(e.Namespace + " " + e.Key), e.Operation, e.Holder, e.Detail} {
 		if more != "" {
 			what = append(what, more)
 		}
 	}
-	_, err := fmt.Fprintf(a.stdout, "%-20s  %-9s  %s\n",
-		trimFractionalSeconds(e.Time), e.Kind, replaceBidiControls(strings.Join(what, ", ")))
+	_, err := fmt.Fprintf(a.Stdout, "%-20s  %-9s  %s\n",
+		TrimFractionalSeconds(e.Time), e.Kind, ReplaceBidiControls(strings.Join(what, ", ")))
 	return err
 }

@@ -51,13 +51,13 @@ func TestEventsResumeAtAnotherNode(t *testing.T) {
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		var stdout, stderr testio.Buffer
-		a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
+		a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr}
 		code := make(chan int, 1)
 		go func() {
-			code <- a.run(ctx, program, "events", "-n", "payments", "--kind", "uncertain", "-o", format.name, "--endpoints", first+","+second)
+			code <- a.Run(ctx, program, "events", "-n", "payments", "--kind", "uncertain", "-o", format.name, "--endpoints", first+","+second)
 		}()
 
-		waitUntilNoError(t, "events prints the events of both nodes", func() error {
+		WaitUntilNoError(t, "events prints the events of both nodes", func() error {
 			if got := stdout.String(); got != format.want {
 				return fmt.Errorf("printed %q, want %q; %s", got, format.want, stderr.String())
 			}
@@ -65,7 +65,7 @@ func TestEventsResumeAtAnotherNode(t *testing.T) {
 		})
 
 		interrupt()
-		if got := nodetest.Receive(t, code); got != exitOK {
+		if got := nodetest.Receive(t, code); got != ExitOK {
 			t.Errorf("events after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 		}
 		if got, want := nodetest.Receive(t, asked), "kind=uncertain&namespace=payments after "; got != want {
@@ -90,11 +90,11 @@ func TestEventsSwitchAwayFromANodeWithoutALeader(t *testing.T) {
 		"\"kind\":\"granted\",\"namespace\":\"payments\",\"key\":\"order-0001\"}\n\n")
 	ctx, interrupt := context.WithCancel(t.Context())
 	var stdout, stderr testio.Buffer
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
+	a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr}
 	code := make(chan int, 1)
-	go func() { code <- a.run(ctx, program, "events", "--endpoints", cutOff+","+another+","+whole) }()
+	go func() { code <- a.Run(ctx, program, "events", "--endpoints", cutOff+","+another+","+whole) }()
 	const want = "2026-03-03T03:12:04Z  no_leader  no leader is known\n2026-03-03T03:12:05Z  granted    payments order-0001\n"
-	waitUntilNoError(t, "events prints the event of the node that has a leader", func() error {
+	WaitUntilNoError(t, "events prints the event of the node that has a leader", func() error {
 		if got := stdout.String(); got != want {
 			return fmt.Errorf("printed %q, want %q", got, want)
 		}
@@ -110,9 +110,9 @@ func TestEventsSwitchAwayFromANodeWithoutALeader(t *testing.T) {
 // A refusal ends the command, which does not connect again.
 func TestEventsDoNotReconnectAfterA403(t *testing.T) {
 	t.Parallel()
-	body := strings.NewReplacer("503", "403", "idempotency_unavailable", "idempotency_forbidden").Replace(unavailableBody)
-	node := newFixedResponseNode(t, 403, body)
-	if got := program.run(t, nil, "", "events", "--endpoints", node.URL); got.code != exitDenied || len(node.paths) != 1 {
-		t.Errorf("events after a 403: %+v with the calls %v, want exit code 8 after one call", got, node.paths)
+	body := strings.NewReplacer("503", "403", "idempotency_unavailable", "idempotency_forbidden").Replace(UnavailableBody)
+	node := NewFixedResponseNode(t, 403, body)
+	if got := program.Run(t, nil, "", "events", "--endpoints", node.URL); got.Code != ExitDenied || len(node.Paths) != 1 {
+		t.Errorf("events after a 403: %+v with the calls %v, want exit code 8 after one call", got, node.Paths)
 	}
 }

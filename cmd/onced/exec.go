@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -24,9 +25,9 @@ import (
 
 // Exit codes of exec's own failures. env, nice and timeout use the same ones.
 const (
-	exitExecFailed      = 125 // the cluster does not let it run, or nobody knows whether it ran
+	ExitExecFailed      = 125 // the cluster does not let it run, or nobody knows whether it ran
 	exitExecNotRunnable = 126 // the command was found and cannot be run
-	exitExecNotFound    = 127
+	ExitExecNotFound    = 127
 )
 
 // execSettleTimeout is how long exec tries to record the outcome of a command.
@@ -44,13 +45,13 @@ func execHolderName() string {
 type execOptions struct {
 	key, namespace, operation string
 	endpoints, tokenFile      string
-	trustFlags                tlsAndLineageFlags
+	trustFlags                TLSAndLineageFlags
 	lease, ttl, wait, timeout time.Duration
 	redriveFor                time.Duration
 	noDiscovery, exitCodeOnly bool
 }
 
-func (a *app) execCommand() *cobra.Command {
+func (a *App) execCommand() *cobra.Command {
 	var o execOptions
 	cmd := &cobra.Command{
 		Use:   "exec --key KEY [flags] -- COMMAND [ARGUMENT...]",
@@ -93,13 +94,13 @@ output nobody reads, use --exit-code-only.`,
   onced exec --key report:week-48 --wait 0s -- ./report   # 125 if it is running elsewhere`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return usageErrorf("COMMAND is required: put it after --")
+				return UsageErrorf("COMMAND is required: put it after --")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 0 {
-				return usageErrorf("put -- before the command, to separate its flags from those of exec")
+				return UsageErrorf("put -- before the command, to separate its flags from those of exec")
 			}
 			return a.runExec(cmd.Context(), o, args)
 		},
@@ -108,7 +109,7 @@ output nobody reads, use --exit-code-only.`,
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVar(&o.key, "key", "", "idempotency key of this run, the same on all machines (required)")
-	addNamespaceFlag(cmd, &o.namespace)
+	AddNamespaceFlag(cmd, &o.namespace)
 	flags.StringVar(&o.operation, "operation", "exec",
 		"stable name of the operation; reusing the key for another operation is a conflict")
 	flags.DurationVar(&o.lease, "lease", 0, "lease, renewed while the command runs (default: the namespace's)")
@@ -118,33 +119,33 @@ output nobody reads, use --exit-code-only.`,
 	flags.DurationVar(&o.redriveFor, "redrive-for", 0,
 		"how long after its first run an uncertain key may run again with the same $ONCED_EFFECT_ID: 1s to 30d")
 	flags.StringVar(&o.endpoints, "endpoints", "",
-		"base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
+		"base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+DefaultEndpoint+")")
 	flags.BoolVar(&o.noDiscovery, "no-discovery", false,
 		"use only these endpoints, and not the addresses that the nodes advertise")
-	o.trustFlags.addFlags(cmd)
-	addAPITokenFileFlag(cmd, &o.tokenFile)
+	o.trustFlags.AddFlags(cmd)
+	AddAPITokenFileFlag(cmd, &o.tokenFile)
 	flags.DurationVar(&o.timeout, "timeout", timeouts.Of(10*time.Second), "how long to keep trying to reach the cluster")
 	return cmd
 }
 
 // runExec runs the command under the key, or replays its recorded outcome.
-func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
+func (a *App) runExec(ctx context.Context, o execOptions, args []string) error {
 	if o.key == "" {
-		return usageErrorf("--key is required: it identifies this run")
+		return UsageErrorf("--key is required: it identifies this run")
 	}
 	if o.redriveFor != 0 && (o.redriveFor < idem.MinRedriveFor || o.redriveFor > idem.MaxRedriveFor) {
-		return usageErrorf("--redrive-for %s: use 1s to 30d", idem.FormatDuration(o.redriveFor))
+		return UsageErrorf("--redrive-for %s: use 1s to 30d", idem.FormatDuration(o.redriveFor))
 	}
 
 	list := o.endpoints
 	if list == "" {
-		list = a.getenv("ONCED_ENDPOINTS")
+		list = a.Getenv("ONCED_ENDPOINTS")
 	}
 	if list == "" {
-		list = defaultEndpoint
+		list = DefaultEndpoint
 	}
 
-	options := o.trustFlags.clientOptions(a)
+	options := o.trustFlags.ClientOptions(a)
 	if o.noDiscovery {
 		options = append(options, client.WithoutDiscovery())
 	}
@@ -152,20 +153,20 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	defer report()
 	c, err := client.New(append(options, client.WithEndpoints(cmdline.List(list)...), client.WithNamespace(o.namespace),
 		client.WithLogger(log), client.WithHolder(execHolderName()),
-		a.apiTokenClientOption(o.tokenFile), client.WithBudget(o.timeout), client.WithSettleTimeout(execSettleTimeout))...)
+		a.APITokenClientOption(o.tokenFile), client.WithBudget(o.timeout), client.WithSettleTimeout(execSettleTimeout))...)
 	if err != nil {
-		return usageErrorf("%v", err)
+		return UsageErrorf("%v", err)
 	}
 	defer c.Close()
 
-	ctx, signals := execchild.HandleSignals(ctx, func() bool { return isTerminal(os.Stdin) })
+	ctx, signals := execchild.HandleSignals(ctx, func() bool { return IsTerminal(os.Stdin) })
 	defer signals.Stop()
 	child := &execchild.Child{
 		Args:     args,
-		Stdin:    a.stdin,
-		Stdout:   unwrapEscapingWriter(a.stdout),
-		Stderr:   unwrapEscapingWriter(a.stderr),
-		Warnings: a.stderr,
+		Stdin:    a.Stdin,
+		Stdout:   UnwrapEscapingWriter(a.Stdout),
+		Stderr:   UnwrapEscapingWriter(a.Stderr),
+		Warnings: a.Stderr,
 		Signals:  signals,
 		Client:   c,
 		Lease:    o.lease,
@@ -180,7 +181,7 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	signals.RestoreDefaults() // a signal must still end exec while it blocks on output that nobody reads
 
 	for _, note := range child.Notes {
-		fmt.Fprintln(a.stderr, "onced:", note)
+		fmt.Fprintln(a.Stderr, "onced:", note)
 	}
 	if u, ok := errors.AsType[*client.UnrecordedError](err); ok && child.Result != nil &&
 		errors.Is(u.Err, client.ErrUnauthorized) {
@@ -192,13 +193,13 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 		return a.replayExecOutcome(&out, err, o.exitCodeOnly)
 	case child.Started && child.Result != nil:
 		if err != nil { // it ran, so its exit code counts, but the user must also see the error
-			fmt.Fprintf(a.stderr, "onced: %s\n", execUnrecordedOutcomeMessage(err, o, child.Result))
-			fmt.Fprintf(a.stderr, "onced: %s\n", execImportHint(o, child.Result, fetchNamespaceTTL(c)))
+			fmt.Fprintf(a.Stderr, "onced: %s\n", execUnrecordedOutcomeMessage(err, o, child.Result))
+			fmt.Fprintf(a.Stderr, "onced: %s\n", execImportHint(o, child.Result, fetchNamespaceTTL(c)))
 		}
 		if child.OutputLost && child.Result.ExitCode == 0 {
-			return silentExitError(exitOutput)
+			return SilentExitError(ExitOutput)
 		}
-		return silentExitError(child.Result.ExitCode)
+		return SilentExitError(child.Result.ExitCode)
 	}
 	return a.explainExecFailure(err, o, child)
 }
@@ -207,10 +208,10 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 // API token. The client sends it again in the background, and rereads the token file, but
 // Close would wait only a few seconds for that. It returns refused if the outcome is still
 // not recorded after execSettleTimeout.
-func (a *app) awaitExecCommitAfterUnauthorized(c *client.Client, o execOptions, result *execchild.Result, refused error) error {
-	fmt.Fprintf(a.stderr, "onced: the command ended, and the cluster refuses the API token: "+
+func (a *App) awaitExecCommitAfterUnauthorized(c *client.Client, o execOptions, result *execchild.Result, refused error) error {
+	fmt.Fprintf(a.Stderr, "onced: the command ended, and the cluster refuses the API token: "+
 		"trying for %s to record the outcome; if you stop that, record it with: %s\n",
-		humanDuration(execSettleTimeout), manualExecCommitCommandLine(refused, o, result))
+		HumanDuration(execSettleTimeout), manualExecCommitCommandLine(refused, o, result))
 	ctx, cancel := context.WithTimeout(context.Background(), execSettleTimeout)
 	defer cancel()
 	for c.Unrecorded() > 0 {
@@ -226,7 +227,7 @@ func (a *app) awaitExecCommitAfterUnauthorized(c *client.Client, o execOptions, 
 	if cmp.Or(record.Verdict, record.Status) != "committed" {
 		return fmt.Errorf("the key is %s by now", record.Status)
 	}
-	fmt.Fprintln(a.stderr, "onced: the key is committed")
+	fmt.Fprintln(a.Stderr, "onced: the key is committed")
 	return nil
 }
 
@@ -245,38 +246,38 @@ func execRequestForFingerprint(args []string) map[string]any {
 
 // explainExecFailure returns an error that says in one sentence why nothing ran, or that
 // nobody knows how the run ended.
-func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Child) error {
+func (a *App) explainExecFailure(err error, o execOptions, child *execchild.Child) error {
 	nsFlag := ""
-	if o.namespace != defaultNamespace {
+	if o.namespace != DefaultNamespace {
 		nsFlag = " -n " + o.namespace
 	}
 
 	if errors.Is(err, client.ErrNotStarted) {
-		code := exitExecFailed
+		code := ExitExecFailed
 		switch {
 		case errors.Is(err, exec.ErrNotFound), errors.Is(err, os.ErrNotExist):
-			code = exitExecNotFound
+			code = ExitExecNotFound
 		case child.Started:
 			code = exitExecNotRunnable
 		}
 		if u, ok := errors.AsType[*client.UnrecordedError](err); ok {
-			return &exitError{
+			return &ExitError{
 				code,
 				fmt.Sprintf("%s did not start (%v), and its key could not be released: %v",
-					quote(child.Args[0]), unwrapProcessStartError(u.Run), u.Err),
+					strconv.Quote(child.Args[0]), unwrapProcessStartError(u.Run), u.Err),
 				"once the key is uncertain, free it: onced resolve " + o.key + nsFlag + " --token " + u.Token +
 					" --verdict not_applied --unbound --reason WHY --actor YOU",
 			}
 		}
-		return &exitError{
+		return &ExitError{
 			code,
 			fmt.Sprintf("%s did not start, and its key was released: %v",
-				quote(child.Args[0]), unwrapProcessStartError(err)),
+				strconv.Quote(child.Args[0]), unwrapProcessStartError(err)),
 			"",
 		}
 	}
 	if !child.Started && child.Signals.Interrupted() && !errors.Is(err, client.ErrUncertain) {
-		return &exitError{exitExecFailed, "interrupted before it began: nothing ran", ""}
+		return &ExitError{ExitExecFailed, "interrupted before it began: nothing ran", ""}
 	}
 
 	resolve := func(token string) string {
@@ -290,8 +291,8 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 	}
 	if u, ok := errors.AsType[*client.UncertainError](err); ok {
 		if child.StoppedFor != nil {
-			return &exitError{
-				exitExecFailed,
+			return &ExitError{
+				ExitExecFailed,
 				fmt.Sprintf("exec sent SIGTERM to the command, which may have done some or all of its work, "+
 					"and did not record its %v: %v", u.Err, child.StoppedFor),
 				"check that none of its processes is left; " +
@@ -300,22 +301,22 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 			}
 		}
 		if child.TerminatedBy != "" {
-			return &exitError{
-				exitExecFailed,
+			return &ExitError{
+				ExitExecFailed,
 				fmt.Sprintf("%s interrupted the command, which may be half done, so exec did not record its %v", child.TerminatedBy, u.Err),
 				finishByRedriveHint(u.RedriveUntil) + resolve(u.Token),
 			}
 		}
 		if child.Redriven || !child.Started {
-			return &exitError{
-				exitExecFailed,
+			return &ExitError{
+				ExitExecFailed,
 				fmt.Sprintf("the redrive failed (%v), and an earlier run may have taken effect",
 					unwrapProcessStartError(u.Err)),
 				"run the same command again; or " + resolve(u.Token),
 			}
 		}
-		return &exitError{
-			exitExecFailed,
+		return &ExitError{
+			ExitExecFailed,
 			fmt.Sprintf("the command started, and its outcome is unknown: %v", u.Err),
 			resolve(u.Token),
 		}
@@ -323,11 +324,11 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 
 	p, ok := errors.AsType[*idem.Error](err)
 	if !ok {
-		return &exitError{exitExecFailed, fmt.Sprintf("nothing ran: %v", err), ""}
+		return &ExitError{ExitExecFailed, fmt.Sprintf("nothing ran: %v", err), ""}
 	}
 	sentence := fmt.Sprintf("nothing ran: %s (%s)", cmp.Or(p.Detail, "it was refused"), p.Code)
-	hint := a.hintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: p.Code, Verdict: p.Verdict}},
-		errorHintSubject{verb: "exec", namespace: o.namespace, key: o.key})
+	hint := a.HintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: p.Code, Verdict: p.Verdict}},
+		ErrorHintSubject{Verb: "exec", Namespace: o.namespace, Key: o.key})
 	switch p.Code {
 	case idem.CodeUncertain:
 		sentence = "an earlier run started, and its outcome is unknown (" + string(p.Code) + ")"
@@ -345,7 +346,7 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 			sentence = fmt.Sprintf("nothing ran: %v", err)
 		} else if cause := apicall.Cause(err); cause != nil {
 			sentence += ": " + cause.Error()
-			if remedy := connectionErrorHint(cause); remedy != "" {
+			if remedy := ConnectionErrorHint(cause); remedy != "" {
 				sentence, hint = fmt.Sprintf("no endpoint leads to the cluster, so nothing ran (%s): %v", p.Code, cause), remedy
 			}
 		}
@@ -355,7 +356,7 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 			sentence += "; or the pause between two redrives is not over"
 		}
 	}
-	return &exitError{exitExecFailed, sentence, hint}
+	return &ExitError{ExitExecFailed, sentence, hint}
 }
 
 // finishByRedriveHint begins the hint for an interrupted job. until is the last start of a redrive, or zero.

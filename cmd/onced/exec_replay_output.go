@@ -15,7 +15,7 @@ import (
 )
 
 // replayExecOutcome replays what client.Do has returned for a key that has run before.
-func (a *app) replayExecOutcome(out *client.Outcome[execchild.Result], err error, exitCodeOnly bool) error {
+func (a *App) replayExecOutcome(out *client.Outcome[execchild.Result], err error, exitCodeOnly bool) error {
 	r, rec := &out.Value, out.Record
 	if e, ok := errors.AsType[*client.ReplayError](err); ok && len(e.Redacted) > 0 {
 		err = json.Unmarshal(e.Stored, r)
@@ -30,16 +30,16 @@ func (a *app) replayExecOutcome(out *client.Outcome[execchild.Result], err error
 		}
 	}
 	if r.ExitCode != 0 { // a success adds nothing, because cron mails all output
-		fmt.Fprintf(a.stderr,
+		fmt.Fprintf(a.Stderr,
 			"onced: it ran before and ended with exit code %d at %s; the job may be half done: "+
 				"check what it did before you use another --key, which repeats all of it\n",
 			r.ExitCode, rec.SettledAt)
 	}
-	return silentExitError(r.ExitCode)
+	return SilentExitError(r.ExitCode)
 }
 
 // replayExecOutput prints the recorded output, unless standard output is not as the command wrote it.
-func (a *app) replayExecOutput(r *execchild.Result, rec *idem.Record) error {
+func (a *App) replayExecOutput(r *execchild.Result, rec *idem.Record) error {
 	switch {
 	case r.OutputOmitted:
 		return newLostStdoutError(r, "was not recorded",
@@ -50,26 +50,26 @@ func (a *app) replayExecOutput(r *execchild.Result, rec *idem.Record) error {
 			"to record such output: onced ns set "+rec.Namespace+" --redact false")
 	case isStreamRedacted(rec, "stderr"):
 		r.Stderr, r.StderrBase64 = nil, nil
-		fmt.Fprintln(a.stderr, "onced: it ran before; its standard error was redacted, because it looks like a secret")
+		fmt.Fprintln(a.Stderr, "onced: it ran before; its standard error was redacted, because it looks like a secret")
 	case r.StderrOmitted:
-		fmt.Fprintln(a.stderr, "onced: it ran before; its standard error was too large to keep, or had not ended")
+		fmt.Fprintln(a.Stderr, "onced: it ran before; its standard error was too large to keep, or had not ended")
 	}
 
 	stdout, stderr, err := r.Output()
 	if err != nil {
-		return &exitError{
-			exitExecFailed,
+		return &ExitError{
+			ExitExecFailed,
 			fmt.Sprintf("it ran, but its record was not written by onced exec: %v", err),
 			inspectKeyHint(rec),
 		}
 	}
 
-	_, err = a.stdout.Write(stripColoursOnTerminal(a.stdout, stdout))
-	if _, failed := a.stderr.Write(stripColoursOnTerminal(a.stderr, stderr)); err == nil {
+	_, err = a.Stdout.Write(stripColoursOnTerminal(a.Stdout, stdout))
+	if _, failed := a.Stderr.Write(stripColoursOnTerminal(a.Stderr, stderr)); err == nil {
 		err = failed
 	}
 	if err != nil {
-		return &exitError{exitExecFailed, fmt.Sprintf("it ran before, and its output cannot be written: %v", err), ""}
+		return &ExitError{ExitExecFailed, fmt.Sprintf("it ran before, and its output cannot be written: %v", err), ""}
 	}
 	return nil
 }
@@ -83,8 +83,8 @@ func isStreamRedacted(rec *idem.Record, stream string) bool {
 }
 
 func newLostStdoutError(r *execchild.Result, what, hint string) error {
-	return &exitError{
-		exitExecFailed,
+	return &ExitError{
+		ExitExecFailed,
 		fmt.Sprintf("it ran before and ended with exit code %d, but its standard output %s", r.ExitCode, what),
 		"another --key would repeat the job; if nobody reads its output, add --exit-code-only\n  " + hint,
 	}
@@ -95,7 +95,7 @@ var colourEscapes = regexp.MustCompile("\x1b\\[[0-9;]*m")
 // stripColoursOnTerminal removes colours from recorded output if w is a terminal, where they would
 // be shown escaped.
 func stripColoursOnTerminal(w io.Writer, output []byte) []byte {
-	if !isTerminal(unwrapEscapingWriter(w)) {
+	if !IsTerminal(UnwrapEscapingWriter(w)) {
 		return output
 	}
 	return colourEscapes.ReplaceAll(output, nil)
@@ -106,16 +106,16 @@ func stripColoursOnTerminal(w io.Writer, output []byte) []byte {
 func execErrorForSettledKey(rec *idem.Record, err error) error {
 	switch {
 	case rec.Status == "failed":
-		return &exitError{
-			exitExecFailed,
+		return &ExitError{
+			ExitExecFailed,
 			"it ran before, and was recorded as failed (" + rec.ErrorCode + ")",
 			inspectKeyHint(rec),
 		}
 	case rec.ResponseOmitted: // exec commits failures too
-		return &exitError{exitExecFailed, "it ran before, and its exit code is not kept: the result exceeded the namespace's maxResponseBytes, or was erased", inspectKeyHint(rec)}
+		return &ExitError{ExitExecFailed, "it ran before, and its exit code is not kept: the result exceeded the namespace's maxResponseBytes, or was erased", inspectKeyHint(rec)}
 	case rec.Response != nil:
-		return &exitError{
-			exitExecFailed,
+		return &ExitError{
+			ExitExecFailed,
 			fmt.Sprintf("it ran before, but its record was not written by onced exec: %v", err),
 			inspectKeyHint(rec),
 		}

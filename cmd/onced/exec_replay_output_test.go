@@ -34,18 +34,18 @@ func TestExecReplaysStandardOutputWholeOrFails(t *testing.T) { // not parallel: 
 		"the flag only later":     {secret, nil, only, 0, "", ""},
 	} {
 		node := httptest.NewServer(oncedtest.New(t))
-		run := func(flags []string) commandResult {
+		run := func(flags []string) Result {
 			args := append([]string{"exec", "--endpoints", node.URL, "--no-discovery", "--key", "report-0001"}, flags...)
-			return program.run(t, nil, "", append(args, "--", "sh", "-c", test.script)...)
+			return program.Run(t, nil, "", append(args, "--", "sh", "-c", test.script)...)
 		}
 		first, retry := run(test.first), run(test.retry)
 		node.Close()
 
-		if first.code == exitExecFailed || first.stdout == "" {
-			t.Errorf("%s: the first exec exits with %d and prints %d bytes, want the command's code and output", name, first.code, len(first.stdout))
+		if first.Code == ExitExecFailed || first.Stdout == "" {
+			t.Errorf("%s: the first exec exits with %d and prints %d bytes, want the command's code and output", name, first.Code, len(first.Stdout))
 		}
-		if retry.code != test.code || retry.stdout != test.stdout || strings.Contains(retry.stderr, "[REDACTED]") ||
-			!strings.Contains(retry.stderr, test.stderr) || test.stderr == "" && retry.stderr != "" {
+		if retry.Code != test.code || retry.Stdout != test.stdout || strings.Contains(retry.Stderr, "[REDACTED]") ||
+			!strings.Contains(retry.Stderr, test.stderr) || test.stderr == "" && retry.Stderr != "" {
 			t.Errorf("%s: the replay is %+v, want exit code %d, stdout %q and %q in stderr", name, retry, test.code, test.stdout, test.stderr)
 		}
 	}
@@ -70,9 +70,9 @@ func TestExecReplaysARecordWithoutOutputOnlyIfTheCommandHadNone(t *testing.T) {
 		}
 
 		node := httptest.NewServer(cluster)
-		got := program.run(t, nil, "", "exec", "--endpoints", node.URL, "--no-discovery", "--key", "report-0001", "--", "true")
+		got := program.Run(t, nil, "", "exec", "--endpoints", node.URL, "--no-discovery", "--key", "report-0001", "--", "true")
 		node.Close()
-		if got.code != want || !strings.Contains(got.stderr, "exit code 3") {
+		if got.Code != want || !strings.Contains(got.Stderr, "exit code 3") {
 			t.Errorf("the replay of %s is %+v, want exit code %d, and the recorded one in its message", response, got, want)
 		}
 	}

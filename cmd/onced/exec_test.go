@@ -28,8 +28,8 @@ func TestExecSaysHowToSettleAnUncertainOutcome(t *testing.T) {
 		"--token 17 ":                     &client.UncertainError{Key: o.key, Token: "17", Err: errors.New("no child processes")},
 		"onced key get job-0001 -n batch": client.ErrUncertain,
 	} {
-		e, ok := errors.AsType[*exitError](new(app).explainExecFailure(err, o, child))
-		if !ok || e.code != exitExecFailed || !strings.Contains(e.hint, "onced resolve job-0001 -n batch") || !strings.Contains(e.hint, want) {
+		e, ok := errors.AsType[*ExitError](new(App).explainExecFailure(err, o, child))
+		if !ok || e.Code != ExitExecFailed || !strings.Contains(e.Hint, "onced resolve job-0001 -n batch") || !strings.Contains(e.Hint, want) {
 			t.Errorf("exec explains %q as %+v, want exit code 125 and a hint with onced resolve and %q", err, e, want)
 		}
 	}
@@ -43,9 +43,9 @@ func TestExecOffersARedriveOnlyInItsWindow(t *testing.T) {
 	t.Parallel()
 	for left, want := range map[time.Duration]string{time.Hour: "run the same command", -time.Second: "is over"} {
 		err := &client.UncertainError{Err: errors.New("exit code 0"), RedriveUntil: time.Now().Add(left)}
-		e := asExitError(new(app).explainExecFailure(err, execOptions{}, &execchild.Child{Started: true, TerminatedBy: "SIGTERM"}))
-		if !strings.Contains(e.hint, want) {
-			t.Errorf("hint after SIGTERM with %v of the window left = %q, want %q in it", left, e.hint, want)
+		e := AsExitError(new(App).explainExecFailure(err, execOptions{}, &execchild.Child{Started: true, TerminatedBy: "SIGTERM"}))
+		if !strings.Contains(e.Hint, want) {
+			t.Errorf("hint after SIGTERM with %v of the window left = %q, want %q in it", left, e.Hint, want)
 		}
 	}
 	if hint := finishByRedriveHint(time.Time{}); hint != "" {
@@ -69,25 +69,25 @@ func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 		restored.ServeHTTP(w, r)
 	}))
 	t.Cleanup(node.Close)
-	shell := func(script string) commandResult {
-		return awaitProcessResult(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
+	shell := func(script string) Result {
+		return AwaitProcessResult(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
 	}
 	const job = `exec onced exec --no-discovery --key migrate-0042 --ttl 30d --lease 1s -- ` +
 		`sh -c 'echo 1 >>steps; until [ -e go ]; do sleep 0.05; done; echo 2 >>steps; exit 3'`
 
 	first := shell(job)
-	_, remedy, _ := strings.Cut(first.stderr, "record it with: ")
+	_, remedy, _ := strings.Cut(first.Stderr, "record it with: ")
 	remedy, _, _ = strings.Cut(remedy, "\n")
-	if first.code != 3 || remedy == "" {
+	if first.Code != 3 || remedy == "" {
 		t.Fatalf("exec: %+v, want the command's exit code 3 and a way to record it", first)
 	}
 
-	if got := shell("onced ns hold default --reason restored; " + remedy + "; onced ns open default --reason imported"); got.code != 0 {
+	if got := shell("onced ns hold default --reason restored; " + remedy + "; onced ns open default --reason imported"); got.Code != 0 {
 		t.Fatalf("%s: %+v, want it to record the outcome", remedy, got)
 	}
 	restored.Advance(29 * 24 * time.Hour)
 	replay := shell(job)
-	if steps, _ := os.ReadFile(filepath.Join(dir, "steps")); replay.code != 3 || string(steps) != "1\n2\n" {
+	if steps, _ := os.ReadFile(filepath.Join(dir, "steps")); replay.Code != 3 || string(steps) != "1\n2\n" {
 		t.Errorf("the next exec: %+v with the steps %q, want exit code 3 and each step once", replay, steps)
 	}
 }
@@ -111,14 +111,14 @@ func TestExecWarnsOfAnUnusedClaimThatItCouldNotAbandon(t *testing.T) {
 		w.WriteHeader(http.StatusBadGateway)
 	}))
 	defer proxy.Close()
-	var got commandResult
+	var got Result
 	for timeout := range nodetest.GrowingTimeouts(time.Second) {
-		got = program.run(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "", "exec", "--key", "lost-0001", "--timeout", timeout.String(), "--", "true")
+		got = program.Run(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "", "exec", "--key", "lost-0001", "--timeout", timeout.String(), "--", "true")
 		if reserved.Load() {
 			break
 		}
 	}
-	if !strings.Contains(got.stderr, "an unused claim was not given back") || !strings.Contains(got.stderr, "lost-0001") {
+	if !strings.Contains(got.Stderr, "an unused claim was not given back") || !strings.Contains(got.Stderr, "lost-0001") {
 		t.Errorf("exec whose grant a proxy lost: %+v, want a warning about the unused claim of lost-0001", got)
 	}
 }

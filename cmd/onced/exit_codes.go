@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,69 +24,69 @@ import (
 
 // Exit codes of all commands.
 const (
-	exitOK          = 0                    // also for a replayed outcome
-	exitInternal    = errcode.ExitInternal // an internal error, or a failed check
-	exitUsage       = errcode.ExitUsage
-	exitUnavailable = errcode.ExitUnavailable
-	exitNotFound    = errcode.ExitNotFound
-	exitConflict    = errcode.ExitConflict
-	exitInFlight    = errcode.ExitInFlight
-	exitUncertain   = errcode.ExitUncertain
-	exitDenied      = errcode.ExitDenied // access denied, or over quota
-	exitExpired     = errcode.ExitExpired
-	exitOutput      = 10 // done, but the output could not be written
-	exitInterrupted = 130
+	ExitOK          = 0                    // also for a replayed outcome
+	ExitInternal    = errcode.ExitInternal // an internal error, or a failed check
+	ExitUsage       = errcode.ExitUsage
+	ExitUnavailable = errcode.ExitUnavailable
+	ExitNotFound    = errcode.ExitNotFound
+	ExitConflict    = errcode.ExitConflict
+	ExitInFlight    = errcode.ExitInFlight
+	ExitUncertain   = errcode.ExitUncertain
+	ExitDenied      = errcode.ExitDenied // access denied, or over quota
+	ExitExpired     = errcode.ExitExpired
+	ExitOutput      = 10 // done, but the output could not be written
+	ExitInterrupted = 130
 
-	exitRefused = cluster.ExitRefused // a server or gateway refused to start
+	ExitRefused = cluster.ExitRefused // a server or gateway refused to start
 )
 
-// exitError is a failure with an exit code, one sentence, and a hint what to type next.
+// ExitError is a failure with an exit code, one sentence, and a hint what to type next.
 // The hint may be empty.
-type exitError struct {
-	code int
-	msg  string
-	hint string
+type ExitError struct {
+	Code    int
+	Message string
+	Hint    string
 }
 
-func (e *exitError) Error() string { return e.msg }
+func (e *ExitError) Error() string { return e.Message }
 
-// usageErrorf returns an error about the command line. It needs no hint, because reportError
+// UsageErrorf returns an error about the command line. It needs no hint, because reportError
 // then points to the command's help.
-func usageErrorf(format string, args ...any) error {
-	return &exitError{code: exitUsage, msg: fmt.Sprintf(format, args...)}
+func UsageErrorf(format string, args ...any) error {
+	return &ExitError{Code: ExitUsage, Message: fmt.Sprintf(format, args...)}
 }
 
-// startRefusedErrorf returns the error of a server or gateway that refuses to start.
-func startRefusedErrorf(format string, args ...any) error {
-	return &exitError{code: exitRefused, msg: fmt.Sprintf(format, args...)}
+// StartRefusedErrorf returns the error of a server or gateway that refuses to start.
+func StartRefusedErrorf(format string, args ...any) error {
+	return &ExitError{Code: ExitRefused, Message: fmt.Sprintf(format, args...)}
 }
 
-// asExitError returns the exit code and the hint for an error of a command, or of a package
+// AsExitError returns the exit code and the hint for an error of a command, or of a package
 // that it calls. It returns nil if err has none.
-func asExitError(err error) *exitError {
-	if e, ok := errors.AsType[*exitError](err); ok {
+func AsExitError(err error) *ExitError {
+	if e, ok := errors.AsType[*ExitError](err); ok {
 		return e
 	}
 	if e, ok := errors.AsType[*server.ConfigError](err); ok {
-		return &exitError{exitRefused, e.Message, e.Hint}
+		return &ExitError{ExitRefused, e.Message, e.Hint}
 	}
 	if e, ok := errors.AsType[*listen.Error](err); ok {
-		return listenExitError(e)
+		return ListenExitError(e)
 	}
 
 	if e, ok := errors.AsType[*clusterdir.Error](err); ok {
 		codes := [...]int{
-			clusterdir.Failed:  exitInternal,
-			clusterdir.Invalid: exitUsage,
-			clusterdir.Exists:  exitConflict,
-			clusterdir.Missing: exitNotFound,
+			clusterdir.Failed:  ExitInternal,
+			clusterdir.Invalid: ExitUsage,
+			clusterdir.Exists:  ExitConflict,
+			clusterdir.Missing: ExitNotFound,
 		}
-		return &exitError{codes[e.Kind], e.Message, e.Hint}
+		return &ExitError{codes[e.Kind], e.Message, e.Hint}
 	}
 
 	if e, ok := errors.AsType[*apicall.NotFromNodeError](err); ok {
-		return &exitError{
-			exitCodeForProblem("", e.Response.Status),
+		return &ExitError{
+			ExitCodeForProblem("", e.Response.Status),
 			"no node of onced answered: " + e.Error(),
 			nonNodeResponseHint(e),
 		}
@@ -95,31 +94,31 @@ func asExitError(err error) *exitError {
 
 	if e, ok := errors.AsType[*backup.DamagedError](err); ok {
 		if errors.Is(e.Err, fs.ErrPermission) {
-			return &exitError{exitInternal, e.Name + " cannot be read: " + e.Err.Error(), ""}
+			return &ExitError{ExitInternal, e.Name + " cannot be read: " + e.Err.Error(), ""}
 		}
-		return &exitError{exitInternal, e.Error(), "use an older backup"}
+		return &ExitError{ExitInternal, e.Error(), "use an older backup"}
 	}
 	return nil
 }
 
 // reportError prints err for the user on stderr and returns the exit code. An error without
 // an exit code comes from cobra, and means wrong usage.
-func (a *app) reportError(cmd *cobra.Command, err error) int {
-	if quiet, ok := errors.AsType[*silentExit](err); ok {
+func (a *App) reportError(cmd *cobra.Command, err error) int {
+	if quiet, ok := errors.AsType[*SilentExit](err); ok {
 		return quiet.code
 	}
-	e := asExitError(err)
+	e := AsExitError(err)
 	if e == nil {
-		e = &exitError{code: exitUsage, msg: err.Error()}
+		e = &ExitError{Code: ExitUsage, Message: err.Error()}
 	}
-	if e.code == exitUsage && e.hint == "" {
-		e.hint = "see: " + cmd.CommandPath() + " --help"
+	if e.Code == ExitUsage && e.Hint == "" {
+		e.Hint = "see: " + cmd.CommandPath() + " --help"
 	}
-	fmt.Fprintf(a.stderr, "onced: %s\n", removeBlankLines(e.msg))
-	if e.hint != "" {
-		fmt.Fprintf(a.stderr, "  %s\n", e.hint)
+	fmt.Fprintf(a.Stderr, "onced: %s\n", removeBlankLines(e.Message))
+	if e.Hint != "" {
+		fmt.Fprintf(a.Stderr, "  %s\n", e.Hint)
 	}
-	return e.code
+	return e.Code
 }
 
 // removeBlankLines removes the empty lines from a message, but keeps the line breaks of
@@ -128,51 +127,51 @@ func removeBlankLines(s string) string {
 	return strings.ReplaceAll(strings.TrimSpace(s), "\n\n", "\n")
 }
 
-// exitCodeForProblem returns the exit code for a problem. If this binary does not know the
+// ExitCodeForProblem returns the exit code for a problem. If this binary does not know the
 // problem's code, because the server is newer, the HTTP status decides.
-func exitCodeForProblem(code idem.Code, status int) int {
+func ExitCodeForProblem(code idem.Code, status int) int {
 	if e := errcode.Find(code); e != nil {
 		return e.Exit
 	}
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType:
-		return exitUsage
+		return ExitUsage
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests:
-		return exitDenied
+		return ExitDenied
 	case http.StatusNotFound:
-		return exitNotFound
+		return ExitNotFound
 	case http.StatusConflict, http.StatusPreconditionFailed, http.StatusUnprocessableEntity:
-		return exitConflict
+		return ExitConflict
 	case http.StatusGone:
-		return exitExpired
+		return ExitExpired
 	case http.StatusServiceUnavailable, http.StatusBadGateway, http.StatusGatewayTimeout:
-		return exitUnavailable
+		return ExitUnavailable
 	}
-	return exitInternal
+	return ExitInternal
 }
 
-// exitCodeForError returns the exit code for an error of apiClient.do, or of a command.
-func exitCodeForError(err error) int {
-	if e := asExitError(err); e != nil {
-		return e.code
+// ExitCodeForError returns the exit code for an error of APIClient.do, or of a command.
+func ExitCodeForError(err error) int {
+	if e := AsExitError(err); e != nil {
+		return e.Code
 	}
 	if p, ok := errors.AsType[*apicall.Refusal](err); ok {
-		return exitCodeForProblem(p.Problem.Code, p.Status)
+		return ExitCodeForProblem(p.Problem.Code, p.Status)
 	}
 	if _, ok := errors.AsType[*apicall.NoResponseError](err); ok {
-		return exitUnavailable
+		return ExitUnavailable
 	}
-	return exitInternal
+	return ExitInternal
 }
 
-// silentExit ends the process with an exit code and without a message, because the
+// SilentExit ends the process with an exit code and without a message, because the
 // command has already printed everything.
-type silentExit struct{ code int }
+type SilentExit struct{ code int }
 
-func (e *silentExit) Error() string { return fmt.Sprintf("exit code %d", e.code) }
+func (e *SilentExit) Error() string { return fmt.Sprintf("exit code %d", e.code) }
 
-// rootCause returns the innermost cause of err, for a message that already gives the context.
-func rootCause(err error) error {
+// RootCause returns the innermost cause of err, for a message that already gives the context.
+func RootCause(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Err != nil {
 		err = op.Err
 	}
@@ -185,41 +184,37 @@ func rootCause(err error) error {
 	}
 }
 
-// quote returns s in double quotes and escaped, because user input may contain
-// anything.
-func quote(s string) string { return strconv.Quote(s) }
-
-func listenExitError(e *listen.Error) *exitError {
-	return &exitError{
-		exitRefused,
-		fmt.Sprintf("%s %s cannot be listened on: %v", e.Flag, e.Address, rootCause(e.Err)),
+func ListenExitError(e *listen.Error) *ExitError {
+	return &ExitError{
+		ExitRefused,
+		fmt.Sprintf("%s %s cannot be listened on: %v", e.Flag, e.Address, RootCause(e.Err)),
 		e.Hint(),
 	}
 }
 
-// silentExitError returns an error that ends the process with a code and without a message.
-func silentExitError(code int) error {
+// SilentExitError returns an error that ends the process with a code and without a message.
+func SilentExitError(code int) error {
 	if code == 0 {
 		return nil
 	}
-	return &silentExit{code}
+	return &SilentExit{code}
 }
 
-// restoreOrRecoverRefusedError returns the error of a restore or a recovery that was refused or has
+// RestoreOrRecoverRefusedError returns the error of a restore or a recovery that was refused or has
 // failed.
-func restoreOrRecoverRefusedError(err error) error {
+func RestoreOrRecoverRefusedError(err error) error {
 	if e, ok := errors.AsType[*server.ConfigError](err); ok {
-		return &exitError{exitRefused, e.Message, "nothing was changed; " + e.Hint}
+		return &ExitError{ExitRefused, e.Message, "nothing was changed; " + e.Hint}
 	}
 	if e, ok := errors.AsType[*restore.Refusal](err); ok {
-		return &exitError{exitRefused, e.Why, "nothing was changed; " + e.Hint}
+		return &ExitError{ExitRefused, e.Why, "nothing was changed; " + e.Hint}
 	}
 	if errors.Is(err, context.Canceled) {
-		return &exitError{exitInterrupted, "interrupted", "nothing was changed"}
+		return &ExitError{ExitInterrupted, "interrupted", "nothing was changed"}
 	}
-	code := exitInternal
+	code := ExitInternal
 	if halt, ok := errors.AsType[*cluster.HaltError](err); ok {
 		code = halt.ExitCode
 	}
-	return &exitError{code, err.Error(), "nothing was changed"}
+	return &ExitError{code, err.Error(), "nothing was changed"}
 }

@@ -61,13 +61,13 @@ func TestAPIErrorsMapToExitCodes(t *testing.T) {
 			}))
 			defer node.Close()
 
-			got := program.run(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL)
-			if got.code != tc.want || got.stdout != "" || !strings.Contains(got.stderr, "what happened ("+string(tc.code)+")") {
+			got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL)
+			if got.Code != tc.want || got.Stdout != "" || !strings.Contains(got.Stderr, "what happened ("+string(tc.code)+")") {
 				t.Errorf("text: %+v, want exit %d", got, tc.want)
 			}
 
-			got = program.run(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL, "-o", "json")
-			if got.code != tc.want || got.stdout != body+"\n" {
+			got = program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL, "-o", "json")
+			if got.Code != tc.want || got.Stdout != body+"\n" {
 				t.Errorf("json: %+v, want exit %d and the body as sent", got, tc.want)
 			}
 		})
@@ -78,8 +78,8 @@ func TestAPIErrorsMapToExitCodes(t *testing.T) {
 // was sent, and says the same for each.
 func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 	t.Parallel()
-	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(unavailableBody)
-	node := newFixedResponseNode(t, 409, body)
+	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(UnavailableBody)
+	node := NewFixedResponseNode(t, 409, body)
 
 	for _, args := range [][]string{
 		{"reserve", "order-0001"},
@@ -109,8 +109,8 @@ func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 		{"token", "rotate", "x"},
 		{"token", "rm", "x"},
 	} {
-		got := program.run(t, nil, "", append(args, "-o", "json", "--endpoints", node.URL)...)
-		if got.code != exitConflict || got.stdout != body+"\n" || !strings.Contains(got.stderr, "idempotency_stale_token") {
+		got := program.Run(t, nil, "", append(args, "-o", "json", "--endpoints", node.URL)...)
+		if got.Code != ExitConflict || got.Stdout != body+"\n" || !strings.Contains(got.Stderr, "idempotency_stale_token") {
 			t.Errorf("%v as JSON after a 409: %+v, want exit code 5, the problem on stdout and its code on stderr",
 				args, got)
 		}
@@ -121,7 +121,7 @@ func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 // tells how to go on.
 func TestUnavailableClusterGivesExitCode3(t *testing.T) {
 	t.Parallel()
-	node := newFixedResponseNode(t, 503, unavailableBody)
+	node := NewFixedResponseNode(t, 503, UnavailableBody)
 	for _, args := range [][]string{
 		{"fail", "order-0001", "--token", "1", "--error-code", "x"},
 		{"extend", "order-0001", "--token", "1"},
@@ -130,13 +130,13 @@ func TestUnavailableClusterGivesExitCode3(t *testing.T) {
 		{"resolve", "order-0001", "--token", "1", "--verdict", "failed", "--reason", "r", "--actor", "a"},
 		{"sweep"},
 	} {
-		got := program.run(t, nil, "", append(args, "--endpoints", node.URL)...)
-		if got.code != exitUnavailable || !strings.Contains(got.stderr, "retry the same command") {
+		got := program.Run(t, nil, "", append(args, "--endpoints", node.URL)...)
+		if got.Code != ExitUnavailable || !strings.Contains(got.Stderr, "retry the same command") {
 			t.Errorf("%v without a leader: %+v, want exit code 3 and the advice to retry", args, got)
 		}
 	}
 	for _, args := range [][]string{{"key", "ls"}, {"ns", "ls"}, {"audit"}, {"check", "ready"}, {"check", "live"}} {
-		if got := program.run(t, nil, "", append(args, "--endpoints", node.URL)...); got.code != exitUnavailable {
+		if got := program.Run(t, nil, "", append(args, "--endpoints", node.URL)...); got.Code != ExitUnavailable {
 			t.Errorf("%v without a leader: %+v, want exit code 3", args, got)
 		}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,13 +26,13 @@ type errorCodeExplanation struct {
 func newErrorCodeExplanation(e *errcode.Entry) errorCodeExplanation {
 	retryable := e.Code.Retryable()
 	if e.Node == nil {
-		retryable = e.Exit == exitUnavailable && e.Code != gateway.CodeUpstreamFailed // that request may have arrived
+		retryable = e.Exit == ExitUnavailable && e.Code != gateway.CodeUpstreamFailed // that request may have arrived
 	}
 	return errorCodeExplanation{e.Code, e.Status(), e.Causes, e.Remedy, retryable, e.Code.SafeNewKey(), e.Exit}
 }
 
-func (a *app) explainCommand() *cobra.Command {
-	var out outputFormat
+func (a *App) explainCommand() *cobra.Command {
+	var out OutputFormat
 	codes := make([]string, len(errcode.All))
 	for i, e := range errcode.All {
 		codes[i] = string(e.Code)
@@ -52,26 +53,26 @@ a retry or a new key is safe. Without CODE, list all codes. This works offline.`
 				return a.printAllErrorCodes(out)
 			}
 
-			e, ok := findErrorCode(args[0])
+			e, ok := FindErrorCode(args[0])
 			if !ok {
 				hint := "list them with: onced explain"
-				if near := suggestSpelling(args[0], codes); near != "" {
+				if near := SuggestSpelling(args[0], codes); near != "" {
 					hint = "did you mean: onced explain " + near
 				}
 				if same := errorCodesWithHTTPStatus(args[0]); len(same) > 0 {
 					hint = "use the response's field code; these have that HTTP status: " + strings.Join(same, ", ")
 				}
-				return &exitError{exitNotFound, "there is no code " + quote(args[0]), hint}
+				return &ExitError{ExitNotFound, "there is no code " + strconv.Quote(args[0]), hint}
 			}
 
-			if out.json {
-				return a.printJSON(newErrorCodeExplanation(e))
+			if out.JSON {
+				return a.PrintJSON(newErrorCodeExplanation(e))
 			}
 			return a.printErrorCodeExplanation(newErrorCodeExplanation(e))
 		},
 	}
 
-	out.addFlag(cmd)
+	out.AddFlag(cmd)
 	return cmd
 }
 
@@ -84,13 +85,13 @@ func errorCodesWithHTTPStatus(status string) (codes []string) {
 	return codes
 }
 
-func (a *app) printAllErrorCodes(out outputFormat) error {
-	if out.json {
+func (a *App) printAllErrorCodes(out OutputFormat) error {
+	if out.JSON {
 		all := make([]errorCodeExplanation, len(errcode.All))
 		for i, e := range errcode.All {
 			all[i] = newErrorCodeExplanation(e)
 		}
-		return a.printJSON(struct {
+		return a.PrintJSON(struct {
 			Codes []errorCodeExplanation `json:"codes"`
 		}{all})
 	}
@@ -101,12 +102,12 @@ func (a *app) printAllErrorCodes(out outputFormat) error {
 		lines = append(lines, fmt.Sprintf("%s\t%d\t%d\t%s\t%s",
 			x.Code, x.Status, x.ExitCode, yesNo(x.Retryable), strings.TrimSuffix(first, ".")))
 	}
-	printTable(a.stdout, lines...)
-	_, err := fmt.Fprintln(a.stdout, "\nFor causes and remedies: onced explain CODE")
+	PrintTable(a.Stdout, lines...)
+	_, err := fmt.Fprintln(a.Stdout, "\nFor causes and remedies: onced explain CODE")
 	return err
 }
 
-func (a *app) printErrorCodeExplanation(e errorCodeExplanation) error {
+func (a *App) printErrorCodeExplanation(e errorCodeExplanation) error {
 	safe := "no: check first whether this key ran"
 	if e.SafeNewKey {
 		safe = "yes: this key started nothing and never will"
@@ -115,8 +116,8 @@ func (a *app) printErrorCodeExplanation(e errorCodeExplanation) error {
 	if e.Retryable {
 		retry = "yes: retry with the same key, attemptId or token"
 	}
-	_, err := fmt.Fprintf(a.stdout, "%s\n\n%s\n\n%s\n\n", e.Code, wrapText(e.Meaning), wrapText(e.Next))
-	printTable(a.stdout,
+	_, err := fmt.Fprintf(a.Stdout, "%s\n\n%s\n\n%s\n\n", e.Code, wrapText(e.Meaning), wrapText(e.Next))
+	PrintTable(a.Stdout,
 		"HTTP status\t"+fmt.Sprint(e.Status),
 		"exit code\t"+fmt.Sprint(e.ExitCode),
 		"waiting helps\t"+retry,

@@ -11,30 +11,30 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-const reservedBody = `{"outcome":"reserved","token":"17","attemptId":"A","attempt":1,"resumed":false,` +
+const ReservedBody = `{"outcome":"reserved","token":"17","attemptId":"A","attempt":1,"resumed":false,` +
 	`"leaseRemaining":"30s","record":{"namespace":"default","key":"order-0001","operation":"","status":"pending",` +
 	`"attempt":1,"version":1,"createdAt":"2026-01-01T00:00:00.000Z","replays":0}}`
 
-const unavailableBody = `{"type":"about:blank","title":"T","status":503,"detail":"no leader",` +
+const UnavailableBody = `{"type":"about:blank","title":"T","status":503,"detail":"no leader",` +
 	`"code":"idempotency_unavailable","retryable":true,"safeNewKey":false,"applied":"no","correlationId":"c"}`
 
-const uncertainBody = `{"namespace":"payments","key":"order-0001","operation":"","status":"uncertain","attempt":1,` +
+const UncertainBody = `{"namespace":"payments","key":"order-0001","operation":"","status":"uncertain","attempt":1,` +
 	`"version":1,"createdAt":"2026-01-01T00:00:00.000Z","uncertainSince":"2026-01-01T00:00:30.000Z","replays":0}`
 
-// fixedResponseNode gives the same response to each call, and records the calls.
+// FixedResponseNode gives the same response to each call, and records the calls.
 // With the status 0 it cuts the connection.
-type fixedResponseNode struct {
+type FixedResponseNode struct {
 	*httptest.Server
-	mu     sync.Mutex
-	bodies []string
-	paths  []string
+	Mu     sync.Mutex
+	Bodies []string
+	Paths  []string
 }
 
-func (n *fixedResponseNode) receivedAttemptIDs(t *testing.T) (ids []string) {
+func (n *FixedResponseNode) ReceivedAttemptIDs(t *testing.T) (ids []string) {
 	t.Helper()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, b := range n.bodies {
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
+	for _, b := range n.Bodies {
 		var r idem.ReserveRequest
 		if err := json.Unmarshal([]byte(b), &r); err != nil {
 			t.Fatal(err)
@@ -44,14 +44,14 @@ func (n *fixedResponseNode) receivedAttemptIDs(t *testing.T) (ids []string) {
 	return ids
 }
 
-func newFixedResponseNode(t *testing.T, status int, body string) *fixedResponseNode {
-	n := &fixedResponseNode{}
+func NewFixedResponseNode(t *testing.T, status int, body string) *FixedResponseNode {
+	n := &FixedResponseNode{}
 	n.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
-		n.mu.Lock()
-		n.bodies = append(n.bodies, string(b))
-		n.paths = append(n.paths, r.Method+" "+r.URL.EscapedPath())
-		n.mu.Unlock()
+		n.Mu.Lock()
+		n.Bodies = append(n.Bodies, string(b))
+		n.Paths = append(n.Paths, r.Method+" "+r.URL.EscapedPath())
+		n.Mu.Unlock()
 		if status == 0 { // breaks off
 			panic(http.ErrAbortHandler)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func postToCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) string {
+func PostToCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) string {
 	t.Helper()
 	r := httptest.NewRequest("POST", "/v1/namespaces/default/"+verb, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
@@ -24,8 +24,8 @@ func postToCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) 
 	return w.Body.String()
 }
 
-// backupWithCommittedKey has one committed key.
-func backupWithCommittedKey(t *testing.T, at time.Time) string {
+// BackupWithCommittedKey has one committed key.
+func BackupWithCommittedKey(t *testing.T, at time.Time) string {
 	t.Helper()
 	m := fsm.New(fsm.NewMemory())
 	results := m.Apply(1, &fsm.Entry{TimeUs: at.UnixMicro(), Commands: []*fsm.Command{
@@ -42,7 +42,7 @@ func backupWithCommittedKey(t *testing.T, at time.Time) string {
 	return b.String()
 }
 
-func writeConfigWithArchiveEnv(t *testing.T, archiveEnv string) (configFile string) {
+func WriteConfigWithArchiveEnv(t *testing.T, archiveEnv string) (configFile string) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{"/onced.toml": "data-dir = 'data'\n", "/archive.env": archiveEnv} {
 		if err := os.WriteFile(dir+name, []byte(text), 0o600); err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -8,50 +9,50 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-const defaultNamespace = "default"
+const DefaultNamespace = "default"
 
-func addNamespaceFlag(cmd *cobra.Command, namespace *string) {
-	cmd.Flags().StringVarP(namespace, "namespace", "n", defaultNamespace, "namespace of the key")
+func AddNamespaceFlag(cmd *cobra.Command, namespace *string) {
+	cmd.Flags().StringVarP(namespace, "namespace", "n", DefaultNamespace, "namespace of the key")
 }
 
-// reasonAndActor has the flags that describe an admin's action in the audit trail. It is also
+// ReasonAndActor has the flags that describe an admin's action in the audit trail. It is also
 // the body of such a call.
-type reasonAndActor struct {
+type ReasonAndActor struct {
 	Reason string `json:"reason"`
 	Actor  string `json:"actor,omitzero"`
 }
 
-func (r *reasonAndActor) addFlags(cmd *cobra.Command) {
+func (r *ReasonAndActor) AddFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&r.Reason, "reason", "", "reason, for the audit trail (required)")
-	addActorFlag(cmd, &r.Actor)
+	AddActorFlag(cmd, &r.Actor)
 }
 
-func (r *reasonAndActor) requireReason() error {
+func (r *ReasonAndActor) RequireReason() error {
 	if r.Reason == "" {
-		return usageErrorf("--reason is required for the audit trail")
+		return UsageErrorf("--reason is required for the audit trail")
 	}
 	return nil
 }
 
-func addActorFlag(cmd *cobra.Command, actor *string) {
+func AddActorFlag(cmd *cobra.Command, actor *string) {
 	cmd.Flags().StringVar(actor, "actor", "", "your name, for the audit trail")
 }
 
-const hostUsage = "extra host names for the nodes' certificates, such as that of a load balancer"
+const HostUsage = "extra host names for the nodes' certificates, such as that of a load balancer"
 
-// requireOneNodeArg checks that the arguments are the id of one node.
-func requireOneNodeArg(_ *cobra.Command, args []string) error {
+// RequireOneNodeArg checks that the arguments are the id of one node.
+func RequireOneNodeArg(_ *cobra.Command, args []string) error {
 	switch {
 	case len(args) > 1:
-		return usageErrorf("expected one NODE, got %d", len(args))
+		return UsageErrorf("expected one NODE, got %d", len(args))
 	case len(args) == 0 || args[0] == "":
-		return &exitError{exitUsage, "which NODE?", "list them with: onced node ls"}
+		return &ExitError{ExitUsage, "which NODE?", "list them with: onced node ls"}
 	}
 	return nil
 }
 
-// parsePastTime returns the time that the argument of a flag such as --since names.
-func parsePastTime(flag, text string, now time.Time) (time.Time, error) {
+// ParsePastTime returns the time that the argument of a flag such as --since names.
+func ParsePastTime(flag, text string, now time.Time) (time.Time, error) {
 	if age, err := idem.DurationOf(text); err == nil && age > 0 {
 		return now.Add(-age), nil
 	}
@@ -60,6 +61,6 @@ func parsePastTime(flag, text string, now time.Time) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, usageErrorf("%s %s: use an age such as 7d, a day in UTC such as 2026-11-30, "+
-		"or a time with its zone such as 2026-11-30T10:00:00Z", flag, quote(text))
+	return time.Time{}, UsageErrorf("%s %s: use an age such as 7d, a day in UTC such as 2026-11-30, "+
+		"or a time with its zone such as 2026-11-30T10:00:00Z", flag, strconv.Quote(text))
 }

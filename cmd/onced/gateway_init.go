@@ -26,16 +26,16 @@ import (
 
 // gatewayInit is one run of onced gateway init.
 type gatewayInit struct {
-	app    *app
+	app    *App
 	cmd    *cobra.Command
-	client apiClient
+	client APIClient
 
 	dir, caller     string
 	tokenNamespaces []string // beside the gateway's own
 	gateway         clusterdir.Gateway
 }
 
-func (a *app) gatewayInitCommand() *cobra.Command {
+func (a *App) GatewayInitCommand() *cobra.Command {
 	g := &gatewayInit{app: a}
 	g.cmd = &cobra.Command{
 		Use:   "init NAME --namespace NAMESPACE --upstream URL",
@@ -65,7 +65,7 @@ for a second service, add routes to that gateway, or use another host.`,
   onced gateway init shop-gateway --namespace shop --upstream http://127.0.0.1:8080 --caller header:X-User-Id --trusted-proxies 10.0.0.0/24`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usageErrorf("expected one NAME for the gateway's directory and API token, such as shop-gateway, got %d", len(args))
+				return UsageErrorf("expected one NAME for the gateway's directory and API token, such as shop-gateway, got %d", len(args))
 			}
 			return nil
 		},
@@ -98,7 +98,7 @@ for a second service, add routes to that gateway, or use another host.`,
 	flags.StringSliceVar(&settings.TrustedProxies, "trusted-proxies", nil,
 		"addresses and networks of the proxies that set a caller rule's header")
 	flags.StringVar(&g.dir, "dir", "onced-cluster", "output directory of onced init; the gateway's directory is created in it")
-	g.client.addFlags(g.cmd)
+	g.client.AddFlags(g.cmd)
 	cmdline.RefuseSecondValue(g.cmd, "namespace", "name the API token's further namespaces in --token-namespaces")
 	g.cmd.SetUsageFunc((&cobra.Command{}).UsageFunc()) // not that of onced gateway
 	return g.cmd
@@ -159,18 +159,18 @@ func (g *gatewayInit) checkArguments(folder clusterdir.Folder) error {
 	name, settings := g.gateway.Name, g.gateway.Settings
 	switch {
 	case idem.CheckNamespace(name) != nil: // the names of tokens follow the same rule
-		return usageErrorf("NAME %s: use 1 to 63 of a-z, 0-9, '.', '_' and '-', and begin with a letter or digit", quote(name))
+		return UsageErrorf("NAME %s: use 1 to 63 of a-z, 0-9, '.', '_' and '-', and begin with a letter or digit", strconv.Quote(name))
 	case settings.Namespace == "":
-		return usageErrorf("--namespace is required: give each service its own, such as --namespace shop")
+		return UsageErrorf("--namespace is required: give each service its own, such as --namespace shop")
 	case g.cmd.Flag("caller").Changed && g.caller == "":
-		return usageErrorf("--caller is empty: name a rule, such as header:X-User-Id, or leave the flag out")
+		return UsageErrorf("--caller is empty: name a rule, such as header:X-User-Id, or leave the flag out")
 	}
 	if err := idem.CheckNamespace(settings.Namespace); err != nil {
-		return usageErrorf("--namespace %s: %s", quote(settings.Namespace), err.Detail)
+		return UsageErrorf("--namespace %s: %s", strconv.Quote(settings.Namespace), err.Detail)
 	}
 	for _, other := range g.tokenNamespaces {
 		if err := idem.CheckNamespace(other); err != nil {
-			return usageErrorf("--token-namespaces %s: %s", quote(other), err.Detail)
+			return UsageErrorf("--token-namespaces %s: %s", strconv.Quote(other), err.Detail)
 		}
 	}
 	if err := g.checkProbeFlags(); err != nil {
@@ -186,26 +186,26 @@ func (g *gatewayInit) readCluster(ctx context.Context) error {
 		return g.explainError(err)
 	}
 	if status.Lineage == "" {
-		return &exitError{
-			exitUnavailable, "the node names no lineage, so it belongs to no cluster yet",
+		return &ExitError{
+			ExitUnavailable, "the node names no lineage, so it belongs to no cluster yet",
 			"see why with: onced check ready",
 		}
 	}
-	own, err := g.client.loadEndpointsAndToken(g.app)
+	own, err := g.client.LoadEndpointsAndToken(g.app)
 	if err != nil {
 		return err
 	}
 	g.gateway.Settings.Lineage, g.gateway.Settings.Endpoints = status.Lineage, addEndpointsOfVoters(own, status.Nodes)
 
-	file := g.client.trustFlags.tlsFiles(g.app).CA
+	file := g.client.TrustFlags.TLSFiles(g.app).CA
 	if file == "" {
 		return nil
 	}
 	if g.gateway.CA, err = pki.ReadPEM(file); err != nil {
-		return usageErrorf("--ca-file: %v", err)
+		return UsageErrorf("--ca-file: %v", err)
 	}
 	if bytes.Contains(g.gateway.CA, []byte("PRIVATE KEY")) {
-		return usageErrorf("%s also has a private key, which must not reach a gateway: give --ca-file only the certificates", file)
+		return UsageErrorf("%s also has a private key, which must not reach a gateway: give --ca-file only the certificates", file)
 	}
 	return nil
 }
@@ -222,21 +222,21 @@ func addEndpointsOfVoters(endpoints []string, nodes []idem.NodeStatus) []string 
 }
 
 func (g *gatewayInit) refuseTakenTokenName() error {
-	_, tokens, err := g.app.fetchAPITokens(g.cmd, &g.client)
+	_, tokens, err := g.app.FetchAPITokens(g.cmd, &g.client)
 	if slices.ContainsFunc(tokens, func(t idem.Credential) bool { return t.Name == g.gateway.Name }) {
-		return &exitError{
-			exitConflict, "the cluster has an API token called " + g.gateway.Name + " already; nothing was changed",
+		return &ExitError{
+			ExitConflict, "the cluster has an API token called " + g.gateway.Name + " already; nothing was changed",
 			"use another name, or if nobody uses that token: onced token rm " + g.gateway.Name,
 		}
 	}
 	return err
 }
 
-// fetchNamespace returns nil if the namespace is missing. The read is strong, because a node that is behind
+// FetchNamespace returns nil if the namespace is missing. The read is strong, because a node that is behind
 // would report a missing namespace, and createNamespace would then change the existing one.
 func (g *gatewayInit) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
 	var ns idem.Namespace
-	err := g.call(ctx, http.MethodGet, namespaceAPIPath(name)+"?consistency=strong", nil, &ns)
+	err := g.call(ctx, http.MethodGet, NamespaceAPIPath(name)+"?consistency=strong", nil, &ns)
 	if refusal, ok := errors.AsType[*apicall.Refusal](err); ok && refusal.Problem.Code == idem.CodeNamespaceNotFound {
 		return nil, nil
 	}
@@ -251,8 +251,8 @@ func (g *gatewayInit) findMissingTokenNamespaces(ctx context.Context) (missing [
 			return nil, err
 		case ns != nil:
 		case strings.HasSuffix(name, "-observed"):
-			return nil, &exitError{
-				exitUsage, "the namespace " + name + " is missing, and observe mode needs it with other settings than the defaults",
+			return nil, &ExitError{
+				ExitUsage, "the namespace " + name + " is missing, and observe mode needs it with other settings than the defaults",
 				"first create it: onced ns set " + name + " --on-lease-expiry rerun",
 			}
 		default:
@@ -290,41 +290,41 @@ func (g *gatewayInit) checkGatewayWouldStart(ctx context.Context, ns *idem.Names
 		err = c.CheckWithNewNamespace()
 	}
 	if e, ok := errors.AsType[*gatewayserver.ConfigError](err); ok {
-		return &exitError{exitUsage, e.Message, e.Hint}
+		return &ExitError{ExitUsage, e.Message, e.Hint}
 	}
 	if err != nil || ns == nil {
 		return err
 	}
 
 	// This comes first, because CheckWithCluster would store the rule in a namespace without one.
-	if rule := formatCallerRule(ns.Policy.Caller); g.caller != "" && !strings.EqualFold(g.caller, rule) {
-		return &exitError{
-			exitConflict, fmt.Sprintf("the namespace %s exists, and its caller rule is %s; nothing was changed", ns.Name, rule),
+	if rule := FormatCallerRule(ns.Policy.Caller); g.caller != "" && !strings.EqualFold(g.caller, rule) {
+		return &ExitError{
+			ExitConflict, fmt.Sprintf("the namespace %s exists, and its caller rule is %s; nothing was changed", ns.Name, rule),
 			"leave --caller out, or first change the rule: onced ns set " + ns.Name + " --caller " + cmdline.Quote(g.caller),
 		}
 	}
-	return gatewayExitError(c.CheckWithCluster(ctx, newLogger(g.app.stderr, slog.LevelWarn, false)))
+	return GatewayExitError(c.CheckWithCluster(ctx, NewLogger(g.app.Stderr, slog.LevelWarn, false)))
 }
 
 // loadGatewayConfig returns the new gateway's configuration, but with the admin's credentials. It ignores the
 // settings in the admin's environment, which the gateway's machine does not have. Its one route has the probe,
 // so that errors name flags: checkProbeFlags has checked the paths.
 func (g *gatewayInit) loadGatewayConfig() (*gatewayserver.Config, error) {
-	s, tls := g.gateway.Settings, g.client.trustFlags.tlsFiles(g.app)
+	s, tls := g.gateway.Settings, g.client.TrustFlags.TLSFiles(g.app)
 	values := map[string]string{
 		"listen": s.Listen, "upstream": s.Upstream, "namespace": s.Namespace, "caller": g.caller,
 		"trusted-proxies": strings.Join(s.TrustedProxies, ","), "endpoints": strings.Join(s.Endpoints, ","),
 		"lineage": s.Lineage, "ca-file": tls.CA, "client-cert": tls.Cert, "preserve-host": strconv.FormatBool(s.PreserveHost),
 		"upstream-ready": s.UpstreamReady, "probe": g.gateway.Probe.URL, "probe-final-after": g.gateway.Probe.FinalAfter,
 	}
-	for _, setting := range gatewaySettings() {
-		if _, given := values[setting.name]; !given {
-			values[setting.name] = setting.defaultValue
+	for _, setting := range GatewaySettings() {
+		if _, given := values[setting.Name]; !given {
+			values[setting.Name] = setting.Default
 		}
 	}
 	return gatewayserver.Load(gatewayserver.Source{
 		Values: values, IsSet: func(flag string) bool { return flag == "preserve-host" && g.cmd.Flag(flag).Changed },
-		Token: func(string) client.Option { return client.WithToken(g.client.token) },
+		Token: func(string) client.Option { return client.WithToken(g.client.Token) },
 	})
 }
 
@@ -334,14 +334,14 @@ func (g *gatewayInit) createNamespace(ctx context.Context, name, caller string) 
 		policy.Caller = &caller
 	}
 	var ns idem.Namespace
-	err := g.call(ctx, http.MethodPut, namespaceAPIPath(name), policy, &ns)
+	err := g.call(ctx, http.MethodPut, NamespaceAPIPath(name), policy, &ns)
 	return &ns, g.explainError(err)
 }
 
 func (g *gatewayInit) registerToken(ctx context.Context) error {
 	return g.explainError(g.call(ctx, http.MethodPost, "/v1/tokens", map[string]any{
 		"name": g.gateway.Name, "role": g.tokenRole(), "namespaces": g.allTokenNamespaces(),
-		"secretHash": hashSecretHex(g.gateway.Token),
+		"secretHash": HashSecretHex(g.gateway.Token),
 	}, &idem.Credential{}))
 }
 
@@ -349,32 +349,32 @@ func (g *gatewayInit) registerToken(ctx context.Context) error {
 func (g *gatewayInit) call(ctx context.Context, method, path string, request, result any) (err error) {
 	var body []byte
 	if request != nil {
-		if body, err = marshalBody(request); err != nil {
+		if body, err = MarshalBody(request); err != nil {
 			return err
 		}
 	}
-	r, err := g.client.do(ctx, g.app, method, path, body, 0)
+	r, err := g.client.Do(ctx, g.app, method, path, body, 0)
 	if err != nil {
 		return err
 	}
-	return unmarshalResponse(r, result)
+	return UnmarshalResponse(r, result)
 }
 
 func (g *gatewayInit) explainError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return g.app.explainCallError(err, errorHintSubject{verb: "gateway init", namespace: g.gateway.Settings.Namespace}, g.client.out)
+	return g.app.ExplainCallError(err, ErrorHintSubject{Verb: "gateway init", Namespace: g.gateway.Settings.Namespace}, g.client.Out)
 }
 
 func (g *gatewayInit) printResult(dir string, ns *idem.Namespace, isNew bool, createdOthers []string) error {
 	if ns.HeldSince != "" {
-		fmt.Fprintf(g.app.stderr, "onced: warning: the namespace %s is held, so the gateway refuses new keys until it is opened: "+
+		fmt.Fprintf(g.app.Stderr, "onced: warning: the namespace %s is held, so the gateway refuses new keys until it is opened: "+
 			"see docs/keys/import.md#a-held-namespace\n", ns.Name)
 	}
-	if g.client.out.json {
-		g.app.sayWhenKeysAreForgotten(ns, g.client.out)
-		return g.app.printJSON(map[string]any{
+	if g.client.Out.JSON {
+		g.app.SayWhenKeysAreForgotten(ns, g.client.Out)
+		return g.app.PrintJSON(map[string]any{
 			"directory": dir, "token": g.gateway.Name, "role": g.tokenRole(), "tokenNamespaces": g.allTokenNamespaces(),
 			"namespace": ns, "namespaceCreated": isNew,
 		})
@@ -383,10 +383,10 @@ func (g *gatewayInit) printResult(dir string, ns *idem.Namespace, isNew bool, cr
 	state := map[bool]string{true: "new", false: "unchanged"}
 	lines := []string{
 		fmt.Sprintf("made %s, and the API token %s with the role %s", dir, g.gateway.Name, g.tokenRole()),
-		fmt.Sprintf("namespace %s (%s), caller rule: %s", ns.Name, state[isNew], formatCallerRule(ns.Policy.Caller)),
+		fmt.Sprintf("namespace %s (%s), caller rule: %s", ns.Name, state[isNew], FormatCallerRule(ns.Policy.Caller)),
 	}
-	if !policyKeepsKeysForever(&ns.Policy) {
-		lines = append(lines, describeWhenKeysAreForgotten(ns))
+	if !PolicyKeepsKeysForever(&ns.Policy) {
+		lines = append(lines, DescribeWhenKeysAreForgotten(ns))
 	}
 	for _, name := range g.allTokenNamespaces()[1:] {
 		lines = append(lines, fmt.Sprintf("the token also covers the namespace %s (%s)", name, state[slices.Contains(createdOthers, name)]))
@@ -395,6 +395,6 @@ func (g *gatewayInit) printResult(dir string, ns *idem.Namespace, isNew bool, cr
 	lines = append(lines,
 		"it guards every POST, PUT, PATCH and DELETE: to leave out a login, add routes to its gateway.toml",
 		"then copy it to the gateway's machine with the binary, and run there: sudo ./onced install "+g.gateway.Name)
-	_, err := fmt.Fprintln(g.app.stdout, strings.Join(lines, "\n  "))
+	_, err := fmt.Fprintln(g.app.Stdout, strings.Join(lines, "\n  "))
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/onced/onced/cmd/onced/internal/clusterdir"
@@ -29,17 +30,17 @@ func (g *gatewayInit) addProbeFlags() {
 func (g *gatewayInit) checkProbeFlags() error {
 	switch p := g.gateway.Probe; {
 	case p.URL == "" && (g.cmd.Flag("probe").Changed || g.cmd.Flag("probe-paths").Changed || g.cmd.Flag("probe-final-after").Changed):
-		return usageErrorf("--probe is missing or empty: name the service's endpoint, such as --probe '/outcome?key={key}'")
+		return UsageErrorf("--probe is missing or empty: name the service's endpoint, such as --probe '/outcome?key={key}'")
 	case p.URL == "":
 		return nil
 	case len(p.Paths) == 0:
-		return &exitError{
-			exitUsage, "--probe-paths is required with --probe",
+		return &ExitError{
+			ExitUsage, "--probe-paths is required with --probe",
 			"name only paths whose work the endpoint finds, such as --probe-paths /orders: on any other path, a retry could run the work again",
 		}
 	case p.FinalAfter == "":
-		return &exitError{
-			exitUsage, "--probe-final-after is required with --probe, and has no default",
+		return &ExitError{
+			ExitUsage, "--probe-final-after is required with --probe, and has no default",
 			"give the longest time after which an interrupted request can still take effect, plus the lag of the data that the probe reads: " +
 				"with less, the work can run twice",
 		}
@@ -52,7 +53,7 @@ func (g *gatewayInit) checkProbeFlags() error {
 	}
 	err := gateway.ValidateRules(rules)
 	if e, ok := errors.AsType[*gateway.RuleError](err); ok {
-		return usageErrorf("--probe-paths %s: %v", quote(rules[e.Index].Path), e.Err)
+		return UsageErrorf("--probe-paths %s: %v", strconv.Quote(rules[e.Index].Path), e.Err)
 	}
 	return err
 }

@@ -17,9 +17,9 @@ func TestGatewayInitFinishesAfterTheResponseToItsTokenWasLost(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	endpoints, _ := program.startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
+	endpoints, _ := program.StartDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(FreePortBlock(t, 1)))
 	node, err := url.Parse(endpoints[0])
-	requireNoError(t, err)
+	RequireNoError(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(node)
 	lossy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
@@ -32,15 +32,15 @@ func TestGatewayInitFinishesAfterTheResponseToItsTokenWasLost(t *testing.T) {
 
 	dir := t.TempDir()
 	args := []string{"gateway", "init", "shop-gateway", "-n", "shop", "--upstream", "http://127.0.0.1:9", "--caller", "none", "--dir", dir}
-	program.run(t, []string{"ONCED_ENDPOINTS=" + lossy.URL}, "", args...).assertExitAndOutput(t, exitUnavailable)
+	program.Run(t, []string{"ONCED_ENDPOINTS=" + lossy.URL}, "", args...).AssertExitAndOutput(t, ExitUnavailable)
 	if _, err := os.Stat(filepath.Join(dir, "shop-gateway")); err == nil {
 		t.Error("the gateway's folder exists after a failure, want none that could be installed")
 	}
 	env := []string{"ONCED_ENDPOINTS=" + endpoints[0]}
-	program.run(t, env, "", "token", "ls").assertExitAndOutput(t, exitOK, "shop-gateway")
+	program.Run(t, env, "", "token", "ls").AssertExitAndOutput(t, ExitOK, "shop-gateway")
 
 	// The cluster refuses the name with any other secret.
-	program.run(t, env, "", args...).assertExitAndOutput(t, exitOK, "made ")
+	program.Run(t, env, "", args...).AssertExitAndOutput(t, ExitOK, "made ")
 	if left, _ := filepath.Glob(dir + "/*"); len(left) != 1 || !strings.HasSuffix(left[0], "/shop-gateway") {
 		t.Errorf("after the second run, the cluster's folder has %v, want only shop-gateway", left)
 	}
@@ -51,13 +51,13 @@ func TestGatewayInitChangesNothingIfItCannotWriteItsFolder(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	endpoints, _ := program.startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
+	endpoints, _ := program.StartDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(FreePortBlock(t, 1)))
 	env := []string{"ONCED_ENDPOINTS=" + endpoints[0]}
 
-	program.run(t, env, "", "gateway", "init", "shop-gateway", "-n", "shop", "--upstream", "http://127.0.0.1:9", "--dir", os.DevNull).
-		assertExitAndOutput(t, exitInternal, "not a directory")
+	program.Run(t, env, "", "gateway", "init", "shop-gateway", "-n", "shop", "--upstream", "http://127.0.0.1:9", "--dir", os.DevNull).
+		AssertExitAndOutput(t, ExitInternal, "not a directory")
 	for _, kind := range []string{"token", "ns"} {
-		if got := program.run(t, env, "", kind, "ls"); got.code != exitOK || strings.Contains(got.stdout, "shop") {
+		if got := program.Run(t, env, "", kind, "ls"); got.Code != ExitOK || strings.Contains(got.Stdout, "shop") {
 			t.Errorf("%s ls after the failure: %+v, want a list without shop", kind, got)
 		}
 	}

@@ -20,10 +20,10 @@ import (
 
 func TestGatewayHelpListsEachFlagInOneGroup(t *testing.T) {
 	t.Parallel()
-	help := program.run(t, nil, "", "gateway", "--help").stdout
-	for _, s := range append(gatewaySettings(), serverSetting{name: "config"}, serverSetting{name: "help"}) {
-		if n := len(regexp.MustCompile(`(?m)^ +(-h, )?--`+s.name+`[ \[]`).FindAllString(help, -1)); n != 1 {
-			t.Errorf("gateway --help lists --%s %d times, want once", s.name, n)
+	help := program.Run(t, nil, "", "gateway", "--help").Stdout
+	for _, s := range append(GatewaySettings(), Setting{Name: "config"}, Setting{Name: "help"}) {
+		if n := len(regexp.MustCompile(`(?m)^ +(-h, )?--`+s.Name+`[ \[]`).FindAllString(help, -1)); n != 1 {
+			t.Errorf("gateway --help lists --%s %d times, want once", s.Name, n)
 		}
 	}
 	_, flags, _ := strings.Cut(help, "\nFlags:\n")
@@ -64,10 +64,10 @@ func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 		{environ: []string{"ONCED_PRESERVE_HOST=false"}},
 	} {
 		var stdout, stderr testio.Buffer
-		a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: c.environ}
+		a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr, Environ: c.environ}
 		ctx, stop := context.WithCancel(t.Context())
 		exited := make(chan int, 1)
-		go func() { exited <- a.run(ctx, program, slices.Concat([]string{"gateway"}, c.args, common)...) }()
+		go func() { exited <- a.Run(ctx, program, slices.Concat([]string{"gateway"}, c.args, common)...) }()
 		started := regexp.MustCompile(`gateway on (\S+),`)
 		nodetest.Eventually(t, "the gateway serves", func() bool { return started.MatchString(stdout.String()) })
 
@@ -85,7 +85,7 @@ func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 		}
 	}
 
-	if got := program.run(t, nil, "", slices.Concat([]string{"gateway", "false"}, common)...); got.code != exitUsage {
+	if got := program.Run(t, nil, "", slices.Concat([]string{"gateway", "false"}, common)...); got.Code != ExitUsage {
 		t.Errorf("gateway with a value that has no flag: %+v, want exit code 2", got)
 	}
 }

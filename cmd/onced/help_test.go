@@ -21,13 +21,13 @@ func TestAliasesResolveToTheirCommands(t *testing.T) {
 		"token remove": "token rm",
 		"token revoke": "token rm",
 	} {
-		cmd, rest, err := rootCommand(&app{}).Find(strings.Fields(alias))
+		cmd, rest, err := rootCommand(&App{}).Find(strings.Fields(alias))
 		if err != nil || len(rest) > 0 || cmd.CommandPath() != "onced "+command {
 			t.Errorf("onced %s runs %q with %q (%v), want onced %s", alias, cmd.CommandPath(), rest, err, command)
 		}
 	}
-	if got := program.run(t, nil, "", "token", "revok"); !strings.Contains(got.stderr, "did you mean: onced token revoke") {
-		t.Errorf("token revok: stderr = %q, want the suggestion onced token revoke", got.stderr)
+	if got := program.Run(t, nil, "", "token", "revok"); !strings.Contains(got.Stderr, "did you mean: onced token revoke") {
+		t.Errorf("token revok: stderr = %q, want the suggestion onced token revoke", got.Stderr)
 	}
 }
 
@@ -42,7 +42,7 @@ func TestHelpContainsCommonSearchTerms(t *testing.T) {
 		{"", "uncertain", "operator"},
 		{"", "backup", "restore"},
 	} {
-		help := program.run(t, nil, "", append(strings.Fields(tc.parent), "--help")...).stdout
+		help := program.Run(t, nil, "", append(strings.Fields(tc.parent), "--help")...).Stdout
 		if !regexp.MustCompile(`(?im)^  ` + tc.command + ` +.*` + tc.word).MatchString(help) {
 			t.Errorf("onced %s --help does not describe %s with %q:\n%s", tc.parent, tc.command, tc.word, help)
 		}
@@ -53,7 +53,7 @@ func TestHelpContainsCommonSearchTerms(t *testing.T) {
 // argument that it does not know.
 func TestEveryCommandHasAnExample(t *testing.T) {
 	t.Parallel()
-	root := rootCommand(&app{})
+	root := rootCommand(&App{})
 	seen := 0
 	var walk func(path []string)
 	walk = func(path []string) {
@@ -70,8 +70,8 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 				t.Errorf("short help of %s = %q, want a text without a final full stop",
 					strings.Join(path, " "), cmd.Short)
 			}
-			got := program.run(t, nil, "", append(path, "--no-such-flag")...)
-			if got.code != exitUsage || !strings.Contains(got.stderr, "--help") {
+			got := program.Run(t, nil, "", append(path, "--no-such-flag")...)
+			if got.Code != ExitUsage || !strings.Contains(got.Stderr, "--help") {
 				t.Errorf("%s --no-such-flag: %+v, want exit code 2 and a hint at --help", strings.Join(path, " "), got)
 			}
 		}
@@ -89,8 +89,8 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 
 func TestHelpListsEachCommandOnceAndTheSingleCallsLast(t *testing.T) {
 	t.Parallel()
-	help := program.run(t, nil, "", "--help").stdout
-	if bare := program.run(t, nil, "").stdout; bare != help {
+	help := program.Run(t, nil, "", "--help").Stdout
+	if bare := program.Run(t, nil, "").Stdout; bare != help {
 		t.Errorf("onced printed\n%s\nwant what onced --help prints:\n%s", bare, help)
 	}
 
@@ -99,7 +99,7 @@ func TestHelpListsEachCommandOnceAndTheSingleCallsLast(t *testing.T) {
 		listed = append(listed, m[1])
 	}
 	want := []string{"completion", "help"} // cobra adds them when it runs
-	for _, cmd := range rootCommand(&app{}).Commands() {
+	for _, cmd := range rootCommand(&App{}).Commands() {
 		want = append(want, cmd.Name())
 	}
 	slices.Sort(want)

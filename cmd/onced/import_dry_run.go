@@ -32,7 +32,7 @@ type importDryRunSample struct {
 // predictDryRunResponse returns the response that the cluster would give to rows. Only one call runs at a time.
 func (im *importer) predictDryRunResponse(ctx context.Context, rows []importRow) (result idem.ToldAnswer, err error) {
 	for _, row := range rows {
-		if len(im.Samples) < maxSampleKeys {
+		if len(im.Samples) < MaxSampleKeys {
 			im.Samples = append(im.Samples, importDryRunSample{row.Line, row.Key, row.Caller, row.Verdict, row.stored})
 		}
 
@@ -85,7 +85,7 @@ const statusRedriven = "redriven"
 
 // fetchKeyStatusForDryRun returns the status of a key, or "" if an import could give it any outcome.
 func (im *importer) fetchKeyStatusForDryRun(ctx context.Context, key string) (string, error) {
-	record, err := im.client.fetchRecordIfExists(ctx, im.app, im.namespace, key)
+	record, err := im.client.FetchRecordIfExists(ctx, im.App, im.namespace, key)
 	if record == nil {
 		return "", err
 	}
@@ -104,15 +104,15 @@ func (im *importer) fetchKeyStatusForDryRun(ctx context.Context, key string) (st
 func (im *importer) printDryRunSamples() error {
 	lines := []string{"LINE\tKEY\tCALLER\tVERDICT\tSTORED AS"}
 	for _, s := range im.Samples {
-		lines = append(lines, fmt.Sprintf("%d\t%s\t%s\t%s\t%s", s.Line, s.Key, orDash(s.Caller), s.Verdict, s.Stored))
+		lines = append(lines, fmt.Sprintf("%d\t%s\t%s\t%s\t%s", s.Line, s.Key, OrDash(s.Caller), s.Verdict, s.Stored))
 	}
 	lines = append(lines, "")
 	if im.NotCompared > 0 {
-		lines = append(lines, "only the first "+formatThousands(maxDryRunLookups)+
+		lines = append(lines, "only the first "+FormatThousands(maxDryRunLookups)+
 			" keys were looked up in the cluster; the others count as new")
 	}
 	if im.ns.HeldSince == "" {
 		lines = append(lines, "the namespace must be held first: onced ns hold "+im.namespace+" --reason WHY")
 	}
-	return printTable(im.stdout, append(lines, "nothing has changed; without --dry-run:")...)
+	return PrintTable(im.Stdout, append(lines, "nothing has changed; without --dry-run:")...)
 }

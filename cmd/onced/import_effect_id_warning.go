@@ -20,7 +20,7 @@ func (im *importer) warnIfKeyIsEffectID(ctx context.Context, row outcomefile.Row
 		return
 	}
 	im.effectIDLookups++
-	if _, err := im.client.do(ctx, im.app, "GET", namespaceAPIPath(im.namespace, "records", stored), nil, 0); err != nil {
+	if _, err := im.client.Do(ctx, im.App, "GET", NamespaceAPIPath(im.namespace, "records", stored), nil, 0); err != nil {
 		im.effectIDLookups = maxEffectIDLookups
 		im.warnOnce(row, "the cluster does not know this key, and it looks like an effect id. "+
 			"With redrive, receivers get that id in place of the key. "+

@@ -12,10 +12,10 @@ import (
 // storedKeysOfRow returns the keys under which a row is stored. If a guard may ask for one of
 // several, it returns all of them. An *idem.Error is about this row alone.
 func (im *importer) storedKeysOfRow(row outcomefile.Row) ([]string, error) {
-	k, rule := sentkey.Key{Sent: row.Key, Caller: row.Caller, Mode: row.Mode}, callerRuleOf(im.ns)
+	k, rule := sentkey.Key{Sent: row.Key, Caller: row.Caller, Mode: row.Mode}, CallerRuleOf(im.ns)
 	bare := k.Caller == "" && k.Mode == ""
 	if im.stored && !bare {
-		return nil, usageErrorf(
+		return nil, UsageErrorf(
 			"line %d has a caller or a mode, which --stored would ignore: leave out one or the other", row.Line)
 	}
 	if im.stored || k.Caller == "" && sentkey.IsDigest(k.Sent) {
@@ -31,8 +31,8 @@ func (im *importer) storedKeysOfRow(row outcomefile.Row) ([]string, error) {
 	keys := []sentkey.Key{k}
 	switch separate := sentkey.SeparatesCallers(rule); {
 	case separate && !row.HasCaller:
-		return nil, &exitError{
-			exitUsage,
+		return nil, &ExitError{
+			ExitUsage,
 			fmt.Sprintf("line %d has no caller, and %s identifies callers by %s: "+
 				"a retry would not find the key, and run again; nothing from there on was read",
 				row.Line, im.namespace, rule),

@@ -18,7 +18,7 @@ import (
 func TestALongImportShowsProgress(t *testing.T) {
 	t.Parallel()
 	var stderr strings.Builder
-	imp := &importer{app: &app{stderr: &stderr}, client: &apiClient{}}
+	imp := &importer{App: &App{Stderr: &stderr}, client: &APIClient{}}
 	for range 100 {
 		imp.addToTotals(idem.ToldAnswer{Recorded: 200, Unchanged: 50})
 	}
@@ -33,16 +33,16 @@ func TestImportNeedsANamespace(t *testing.T) {
 	cluster := oncedtest.New(t)
 	api := httptest.NewServer(cluster)
 	defer api.Close()
-	postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
-	importKey := func(flags ...string) commandResult {
-		return program.run(t, nil, "key,verdict\norder-0001,committed\n",
+	PostToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
+	importKey := func(flags ...string) Result {
+		return program.Run(t, nil, "key,verdict\norder-0001,committed\n",
 			append([]string{"import", "--from", "-", "--endpoints", api.URL, "--timeout", "1m", "-o", "json"}, flags...)...)
 	}
 
-	importKey().assertExitAndOutput(t, exitUsage, "-n is required")
-	importKey("-n", "").assertExitAndOutput(t, exitUsage, "-n is required")
-	importKey("-n", "payments", "-n", "default").assertExitAndOutput(t, exitUsage, "--namespace can be given only once")
-	importKey("-n", "default").assertExitAndOutput(t, exitOK, `"recorded":1`)
+	importKey().AssertExitAndOutput(t, ExitUsage, "-n is required")
+	importKey("-n", "").AssertExitAndOutput(t, ExitUsage, "-n is required")
+	importKey("-n", "payments", "-n", "default").AssertExitAndOutput(t, ExitUsage, "--namespace can be given only once")
+	importKey("-n", "default").AssertExitAndOutput(t, ExitOK, `"recorded":1`)
 }
 
 // A row is recorded under each name that a guard may ask for, or under none.
@@ -52,14 +52,14 @@ func TestImportRefusesToMarkARedrivenKeyFailed(t *testing.T) {
 	api := httptest.NewServer(cluster)
 	defer api.Close()
 	for range 2 {
-		postToCluster(t, cluster, "reserve", `{"key":"order-0001","redriveFor":"1h"}`)
+		PostToCluster(t, cluster, "reserve", `{"key":"order-0001","redriveFor":"1h"}`)
 		cluster.Advance(time.Minute)
 	}
-	postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
+	PostToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
 	const file = `[{"key":"order-0001","verdict":"failed"},{"key":"order-0002","verdict":"failed"}]`
 	for _, dry := range []bool{true, false} {
-		r := program.run(t, nil, file, "settle", "-n", "default", "--from", "-", "--endpoints", api.URL, fmt.Sprint("--dry-run=", dry))
-		if r.code != exitConflict || !strings.Contains(r.stderr, "order-0001: line 1: the key was redriven") {
+		r := program.Run(t, nil, file, "settle", "-n", "default", "--from", "-", "--endpoints", api.URL, fmt.Sprint("--dry-run=", dry))
+		if r.Code != ExitConflict || !strings.Contains(r.Stderr, "order-0001: line 1: the key was redriven") {
 			t.Errorf("import of a redriven key as failed, --dry-run=%v: %+v, want exit code 5 and the cause", dry, r)
 		}
 	}
@@ -88,10 +88,10 @@ func TestImportedResponseIsNotReplayedToAnIdentifiedCaller(t *testing.T) {
 			defer api.Close()
 			at := []string{"--endpoints", api.URL, "--timeout", "1m"}
 			file := fmt.Sprintf(`{"key":"order-0001","caller":%q,"verdict":"committed","response":{"chargeId":"ch_81"}}`, row.caller)
-			program.run(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).assertExitAndOutput(t, exitOK)
-			postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
-			program.run(t, nil, file, append([]string{"import", "-n", "default", "--from", "-"}, at...)...).assertExitAndOutput(t, exitOK)
-			postToCluster(t, cluster, "open", `{"reason":"all are in","actor":"ann"}`)
+			program.Run(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).AssertExitAndOutput(t, ExitOK)
+			PostToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
+			program.Run(t, nil, file, append([]string{"import", "-n", "default", "--from", "-"}, at...)...).AssertExitAndOutput(t, ExitOK)
+			PostToCluster(t, cluster, "open", `{"reason":"all are in","actor":"ann"}`)
 
 			rule := gateway.Rule{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}
 			guard, err := gateway.New(gateway.Config{Client: cluster.Client(), Rules: []gateway.Rule{rule}})

@@ -21,7 +21,7 @@ type initFlags struct {
 	replicas                int
 }
 
-func (a *app) initCommand() *cobra.Command {
+func (a *App) initCommand() *cobra.Command {
 	var flags initFlags
 	cmd := &cobra.Command{
 		Use:   "init NODE=HOST[:HTTPPORT[:PEERPORT]]...",
@@ -61,7 +61,7 @@ nodes' directories as Secrets; apply them again after --renew or onced node add.
 	cmd.Flags().BoolVar(&flags.newCA, "new-ca", false,
 		"replace the certificate authority in --dir by a new one for the same cluster")
 	cmd.Flags().StringVar(&flags.client, "client", "", "issue a client certificate for this NAME")
-	cmd.Flags().StringSliceVar(&flags.hosts, "host", nil, hostUsage)
+	cmd.Flags().StringSliceVar(&flags.hosts, "host", nil, HostUsage)
 	cmd.Flags().StringVar(&flags.kubernetes, "kubernetes", "",
 		"NAMESPACE[/RELEASE] of the Helm chart: the nodes are its pods; "+
 			"with --renew, add their names to the certificates")
@@ -70,7 +70,7 @@ nodes' directories as Secrets; apply them again after --renew or onced node add.
 	return cmd
 }
 
-func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err error) {
+func (a *App) runInit(cmd *cobra.Command, flags initFlags, args []string) (err error) {
 	f, hosts := clusterdir.Folder(flags.dir), flags.hosts
 	if err := clusterdir.CheckHosts(hosts); err != nil {
 		return err
@@ -88,28 +88,28 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 	archives := cmd.Flag("archive-env").Changed
 	switch {
 	case archives && pods:
-		return usageErrorf("--archive-env is not for pods: see docs/run/kubernetes.md#the-archive-and-backups")
+		return UsageErrorf("--archive-env is not for pods: see docs/run/kubernetes.md#the-archive-and-backups")
 	case archives && (flags.newCA || flags.secrets || flags.renew || flags.client != ""):
-		return usageErrorf("--archive-env is for a new cluster; for one that exists, see docs/run/backups.md#turn-on-the-archive")
+		return UsageErrorf("--archive-env is for a new cluster; for one that exists, see docs/run/backups.md#turn-on-the-archive")
 	case flags.newCA && (len(args) > 0 || len(hosts) > 0 || flags.renew || flags.client != "" || flags.secrets || flags.encrypt):
-		return usageErrorf("--new-ca goes with no other flag than --dir: all must trust the new authority before it signs")
+		return UsageErrorf("--new-ca goes with no other flag than --dir: all must trust the new authority before it signs")
 	case flags.encrypt && (flags.secrets || flags.renew || flags.client != ""):
-		return usageErrorf("--encrypt is for a new cluster; for one that exists, see: onced encryption --help")
+		return UsageErrorf("--encrypt is for a new cluster; for one that exists, see: onced encryption --help")
 	case flags.secrets && (len(args) > 0 || len(hosts) > 0 || flags.renew || flags.client != ""):
-		return usageErrorf("--secrets prints the nodes that are in --dir already, and goes with no other flag")
+		return UsageErrorf("--secrets prints the nodes that are in --dir already, and goes with no other flag")
 	case cmd.Flag("replicas").Changed && (!pods || flags.renew):
-		return usageErrorf("--replicas is for a new cluster with --kubernetes")
+		return UsageErrorf("--replicas is for a new cluster with --kubernetes")
 	case pods && (len(args) > 0 || flags.client != ""):
-		return usageErrorf("--kubernetes names the nodes itself: give neither nodes nor --client")
+		return UsageErrorf("--kubernetes names the nodes itself: give neither nodes nor --client")
 	case flags.client != "" && len(hosts) > 0:
-		return usageErrorf("--host applies to nodes, and cannot be used with --client")
+		return UsageErrorf("--host applies to nodes, and cannot be used with --client")
 	case (flags.renew || flags.client != "") && len(args) > 0 || flags.renew && flags.client != "":
-		return usageErrorf("give only one of: nodes for a new cluster, --renew, or --client")
+		return UsageErrorf("give only one of: nodes for a new cluster, --renew, or --client")
 
 	case flags.secrets:
 		secrets, err := f.Secrets()
 		if err == nil {
-			_, err = fmt.Fprint(a.stdout, secrets)
+			_, err = fmt.Fprint(a.Stdout, secrets)
 		}
 		return err
 	case flags.newCA:
@@ -135,13 +135,13 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 	return a.initCluster(f, nodes, hosts, flags.encrypt, archiveEnv)
 }
 
-func (a *app) initKubernetesCluster(f clusterdir.Folder, r clusterdir.Release, replicas int, hosts []string, encrypt bool) error {
+func (a *App) initKubernetesCluster(f clusterdir.Folder, r clusterdir.Release, replicas int, hosts []string, encrypt bool) error {
 	nodes, err := r.NodeAddresses(replicas)
 	if err != nil {
 		return err
 	}
 	token := httpapi.NewSecret(fsm.RoleAdmin)
-	made, err := f.Create(nodes, hosts, token, hashSecretHex(token), encrypt, nil)
+	made, err := f.Create(nodes, hosts, token, HashSecretHex(token), encrypt, nil)
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (a *app) initKubernetesCluster(f clusterdir.Folder, r clusterdir.Release, r
 	if encrypt {
 		helmFlag, makeSecret = encryptionSecretHelmAndKubectl(f, r)
 	}
-	_, err = fmt.Fprintf(a.stdout, `made %s for cluster %s, certificates good until %s
+	_, err = fmt.Fprintf(a.Stdout, `made %s for cluster %s, certificates good until %s
   keep it safe: it has the admin's token, and signs the certificates of this cluster
 next:
   helm install %s deploy/chart -n %s --create-namespace --set replicas=%d%s --set image=IMAGE
@@ -163,9 +163,9 @@ next:
 	return err
 }
 
-func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.NodeAddress, hosts []string, encrypt bool, archiveEnv []byte) error {
+func (a *App) initCluster(f clusterdir.Folder, nodes []clusterdir.NodeAddress, hosts []string, encrypt bool, archiveEnv []byte) error {
 	token := httpapi.NewSecret(fsm.RoleAdmin)
-	made, err := f.Create(nodes, hosts, token, hashSecretHex(token), encrypt, archiveEnv)
+	made, err := f.Create(nodes, hosts, token, HashSecretHex(token), encrypt, archiveEnv)
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.NodeAddress, h
 	}
 	list := strings.Join(folders, " ")
 	width := max(len(list), len("admin/"))
-	_, err = fmt.Fprintf(a.stdout, `made %s for cluster %s, certificates good until %s
+	_, err = fmt.Fprintf(a.Stdout, `made %s for cluster %s, certificates good until %s
   %-*s  one folder a machine: install it there as in docs/run/deploy.md, or run: onced server --config %s/onced.toml
   %-*s  for you, with the admin's token: . %s/admin/env.sh, and once all nodes run: onced bootstrap
   %-*s  signs certificates of this cluster: keep it off the servers
@@ -186,12 +186,12 @@ func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.NodeAddress, h
 	return err
 }
 
-func (a *app) initClientCertificate(f clusterdir.Folder, name string) error {
+func (a *App) initClientCertificate(f clusterdir.Folder, name string) error {
 	dir, err := f.AddClient(name)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.stdout, `made %s
+	_, err = fmt.Fprintf(a.Stdout, `made %s
   copy it to where %s runs, and set there:
   ONCED_CA_FILE=%s/ca.crt ONCED_CLIENT_CERT=%[3]s/client.crt
   it needs no token, and may do what the credential of its name may:
@@ -200,24 +200,24 @@ func (a *app) initClientCertificate(f clusterdir.Folder, name string) error {
 	return err
 }
 
-func (a *app) initNewCA(f clusterdir.Folder) error {
+func (a *App) initNewCA(f clusterdir.Folder) error {
 	former, err := f.NewAuthority()
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.stdout, `made a new authority in %s; the former one is in %s
+	_, err = fmt.Fprintf(a.Stdout, `made a new authority in %s; the former one is in %s
   nobody trusts it yet: add its ca.crt to that of every caller and node, and only then run: onced init --renew
   see "Replace the CA" in docs/security/certificates.md
 `, filepath.Join(string(f), "ca"), former)
 	return err
 }
 
-func (a *app) renewCertificates(f clusterdir.Folder, hosts []string) error {
+func (a *App) renewCertificates(f clusterdir.Folder, hosts []string) error {
 	renewed, end, err := f.Renew(hosts)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.stdout, `new certificates for %s, good until %s
+	_, err = fmt.Fprintf(a.Stdout, `new certificates for %s, good until %s
   copy each to where the old one is; no restart is needed. See "Renew the certificates" in docs/run/nodes.md
 `, strings.Join(renewed, ", "), end.Format("2006-01-02"))
 	return err

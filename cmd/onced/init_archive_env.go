@@ -22,12 +22,12 @@ var portableAssignmentPattern = regexp.MustCompile(
 func readArchiveEnvFlag(name string) ([]byte, error) {
 	text, err := textfile.Read(name)
 	if err != nil {
-		return nil, usageErrorf("--archive-env %q: %v", name, rootCause(err))
+		return nil, UsageErrorf("--archive-env %q: %v", name, RootCause(err))
 	}
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 
 	if err := checkArchiveVariables(text); err != nil {
-		return nil, &exitError{exitUsage, fmt.Sprintf("--archive-env %s: %v", name, err), "see docs/run/backups.md#set-up-the-archive"}
+		return nil, &ExitError{ExitUsage, fmt.Sprintf("--archive-env %s: %v", name, err), "see docs/run/backups.md#set-up-the-archive"}
 	}
 	return text, nil
 }
@@ -38,14 +38,14 @@ func checkArchiveVariables(text []byte) error {
 		return err
 	}
 
-	if err := refuseUnknownVariables(variables); err != nil {
+	if err := RefuseUnknownVariables(variables); err != nil {
 		return err
 	}
-	url := variables[archiveVariable]
+	url := variables[ArchiveVariable]
 	if url == "" {
 		return errors.New("it does not set ONCED_ARCHIVE, so the nodes would not archive")
 	}
-	if err := refuseRelativeArchive(url); err != nil {
+	if err := RefuseRelativeArchive(url); err != nil {
 		return err
 	}
 

@@ -12,8 +12,8 @@ func encryptionKeyFilePath(f clusterdir.Folder) string {
 }
 
 // printKeepKeyFileAdvice ends the output of init --encrypt.
-func (a *app) printKeepKeyFileAdvice(f clusterdir.Folder) {
-	fmt.Fprintf(a.stdout, "keep a copy of %s: without it, no stored response can be read\n", encryptionKeyFilePath(f))
+func (a *App) printKeepKeyFileAdvice(f clusterdir.Folder) {
+	fmt.Fprintf(a.Stdout, "keep a copy of %s: without it, no stored response can be read\n", encryptionKeyFilePath(f))
 }
 
 // encryptionSecretHelmAndKubectl returns what init --encrypt --kubernetes adds to the flags of helm, and the

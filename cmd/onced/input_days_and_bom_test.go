@@ -43,8 +43,8 @@ func TestInputsAcceptDayDurationsAndByteOrderMarks(t *testing.T) {
 			_, _ = io.WriteString(w, `{"status":403,"code":"forbidden"}`)
 		}))
 
-		a := &app{stdout: &seen, stderr: &seen, environ: []string{"ONCED_ENDPOINTS=" + node.URL, "ONCED_TOKEN_FILE=" + save("secret")}}
-		a.run(t.Context(), program, args...)
+		a := &App{Stdout: &seen, Stderr: &seen, Environ: []string{"ONCED_ENDPOINTS=" + node.URL, "ONCED_TOKEN_FILE=" + save("secret")}}
+		a.Run(t.Context(), program, args...)
 		node.Close()
 		if !strings.Contains(seen.String(), want) {
 			t.Errorf("onced %v sent and printed %s, want %s in it", args, &seen, want)

@@ -58,7 +58,7 @@ the restart of a node that the cluster needs (onced check stop), unless you allo
 Exit codes: 78 refused, and nothing was changed; 3 the service does not start with
 its files, or does not become ready; 1 another step has failed.`
 
-func (a *app) installCommand() *cobra.Command {
+func (a *App) installCommand() *cobra.Command {
 	var o hostinstall.Options
 	var isChild bool
 	cmd := &cobra.Command{
@@ -71,17 +71,17 @@ func (a *app) installCommand() *cobra.Command {
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if isChild {
-				return hostinstall.ServeSettingsRequest(a.stdin, a.stdout, a.readServiceSettings)
+				return hostinstall.ServeSettingsRequest(a.Stdin, a.Stdout, a.readServiceSettings)
 			}
 			if len(args) == 1 {
 				if o.Folder = args[0]; o.Folder == "" { // an unset variable must not start an upgrade
-					return usageErrorf("FOLDER is empty: name a folder, or leave the argument out to upgrade")
+					return UsageErrorf("FOLDER is empty: name a folder, or leave the argument out to upgrade")
 				}
 			}
 			if cmd.Flags().Changed("uid") && (o.UID < 1 || o.UID > 1<<31-1) {
-				return usageErrorf("--uid %d: use a number from 1 to 2147483647", o.UID)
+				return UsageErrorf("--uid %d: use a number from 1 to 2147483647", o.UID)
 			}
-			return installExitError(cmd.Context(), hostinstall.Run(cmd.Context(), o, a.stdout, a.stderr))
+			return installExitError(cmd.Context(), hostinstall.Run(cmd.Context(), o, a.Stdout, a.Stderr))
 		},
 	}
 
@@ -106,19 +106,19 @@ func installExitError(ctx context.Context, err error) error {
 		return nil
 	}
 	if ctx.Err() != nil {
-		return &exitError{exitInterrupted, "the installation was interrupted", "run this command again to finish it"}
+		return &ExitError{ExitInterrupted, "the installation was interrupted", "run this command again to finish it"}
 	}
 
 	if e, ok := errors.AsType[*hostinstall.StepError](err); ok {
 		if e.ServiceIsDown {
-			return &exitError{exitUnavailable, e.Message, e.Hint}
+			return &ExitError{ExitUnavailable, e.Message, e.Hint}
 		}
-		return &exitError{exitInternal, e.Message, e.Hint}
+		return &ExitError{ExitInternal, e.Message, e.Hint}
 	}
 
-	refusal := &exitError{exitRefused, "nothing was changed: " + err.Error(), ""}
+	refusal := &ExitError{ExitRefused, "nothing was changed: " + err.Error(), ""}
 	if e, ok := errors.AsType[*hostinstall.Refusal](err); ok {
-		refusal.hint = e.Hint
+		refusal.Hint = e.Hint
 	}
 	return refusal
 }

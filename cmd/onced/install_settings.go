@@ -21,10 +21,10 @@ import (
 )
 
 // readServiceSettings makes the checks of onced config validate, with the flags and the variables of a unit.
-func (a *app) readServiceSettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
-	service := &app{stdout: io.Discard, stderr: a.stderr, environ: r.Environment}
+func (a *App) readServiceSettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
+	service := &App{Stdout: io.Discard, Stderr: a.Stderr, Environ: r.Environment}
 	if r.Quiet {
-		service.stderr = io.Discard
+		service.Stderr = io.Discard
 	}
 	read := service.readNodeSettings
 	if r.Service == hostinstall.Gateway {
@@ -32,22 +32,22 @@ func (a *app) readServiceSettings(r hostinstall.SettingsRequest) (*hostinstall.S
 	}
 
 	settings, err := read(r)
-	if e := asExitError(err); e != nil {
-		return nil, &hostinstall.Refusal{Message: e.msg, Hint: e.hint}
+	if e := AsExitError(err); e != nil {
+		return nil, &hostinstall.Refusal{Message: e.Message, Hint: e.Hint}
 	}
 	return settings, err
 }
 
-func (a *app) readNodeSettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
-	cmd := a.serverCommand()
+func (a *App) readNodeSettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
+	cmd := a.ServerCommand()
 	if err := cmd.ParseFlags(r.Args); err != nil {
 		return nil, fmt.Errorf("ExecStart: %w", err)
 	}
-	configFile := cmp.Or(cmd.Flag("config").Value.String(), a.getenv("ONCED_CONFIG"))
+	configFile := cmp.Or(cmd.Flag("config").Value.String(), a.Getenv("ONCED_CONFIG"))
 	if err := a.checkAndLoadArchiveEnv(cmd, configFile); err != nil {
 		return nil, err
 	}
-	values, _, err := loadSettings(cmd, serverSettings, configFile, a.environ)
+	values, _, err := Load(cmd, Settings, configFile, a.Environ)
 	if err != nil {
 		return nil, err
 	}
@@ -81,15 +81,15 @@ func (a *app) readNodeSettings(r hostinstall.SettingsRequest) (*hostinstall.Sett
 }
 
 // checkAndLoadArchiveEnv is stricter than a start, which must not fail for a file that has worked so far.
-func (a *app) checkAndLoadArchiveEnv(cmd *cobra.Command, configFile string) error {
-	variables, err := readArchiveEnv(archiveEnvBeside(configFile))
+func (a *App) checkAndLoadArchiveEnv(cmd *cobra.Command, configFile string) error {
+	variables, err := ReadArchiveEnv(ArchiveEnvBeside(configFile))
 	if errors.Is(err, fs.ErrPermission) { // the unit reads the file as root
-		err = refuseRelativeArchive(a.getenv(archiveVariable))
+		err = RefuseRelativeArchive(a.Getenv(ArchiveVariable))
 	}
-	if err := cmp.Or(err, refuseUnknownVariables(variables)); err != nil {
-		return fmt.Errorf("%s: %w", archiveEnvBeside(configFile), err)
+	if err := cmp.Or(err, RefuseUnknownVariables(variables)); err != nil {
+		return fmt.Errorf("%s: %w", ArchiveEnvBeside(configFile), err)
 	}
-	return a.loadArchiveEnv(cmd, configFile)
+	return a.LoadArchiveEnv(cmd, configFile)
 }
 
 // describeNodePaths adds the files that a node reads, and the places where it writes.
@@ -107,8 +107,8 @@ func describeNodePaths(s *hostinstall.Settings, configFile string, values map[st
 	}
 
 	s.OverriddenDirs = map[string]string{}
-	inFile, _, _ := loadSettings(&cobra.Command{}, serverSettings, configFile, nil)
-	for _, setting := range systemdUnitSettings {
+	inFile, _, _ := Load(&cobra.Command{}, Settings, configFile, nil)
+	for _, setting := range SetBySystemdUnit {
 		dir := filepath.Clean(inFile[setting])
 		if filepath.IsAbs(dir) && !strings.HasPrefix(dir+"/", filepath.Dir(configFile)+"/") && dir != filepath.Clean(values[setting]) {
 			s.OverriddenDirs[setting] = dir
@@ -116,12 +116,12 @@ func describeNodePaths(s *hostinstall.Settings, configFile string, values map[st
 	}
 }
 
-func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
-	cmd := a.gatewayCommand()
+func (a *App) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
+	cmd := a.GatewayCommand()
 	if err := cmd.ParseFlags(r.Args); err != nil {
 		return nil, fmt.Errorf("ExecStart: %w", err)
 	}
-	source, _, err := a.gatewayConfigSource(cmd, cmd.Flag("config").Value.String())
+	source, _, err := a.GatewayConfigSource(cmd, cmd.Flag("config").Value.String())
 	if err != nil {
 		return nil, err
 	}
@@ -129,10 +129,10 @@ func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.S
 
 	c, err := gatewayserver.Load(source)
 	if err == nil {
-		_, err = c.Validate(newLogger(a.stderr, slog.LevelWarn, false))
+		_, err = c.Validate(NewLogger(a.Stderr, slog.LevelWarn, false))
 	}
 	if err != nil {
-		return nil, gatewayExitError(err)
+		return nil, GatewayExitError(err)
 	}
 
 	s := &hostinstall.Settings{ProbeAddress: c.AdminAddress(), ListenAddress: c.ListenAddress()}
@@ -152,5 +152,5 @@ func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.S
 	if r.HasRouteLog {
 		s.LostRoutes = c.ListRoutesLostSinceLog(r.FormerFile, r.RouteLog)
 	}
-	return s, gatewayExitError(err)
+	return s, GatewayExitError(err)
 }

@@ -14,8 +14,8 @@ import (
 func TestInstallRefusesWrongArguments(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{"FOLDER is empty": {""}, "--uid 0": {"n1", "--uid", "0"}, "at most 1": {"n1", "n2"}} {
-		got := program.run(t, nil, "", append([]string{"install", "--dry-run"}, args...)...)
-		if got.code != exitUsage || !strings.Contains(got.stderr, want) {
+		got := program.Run(t, nil, "", append([]string{"install", "--dry-run"}, args...)...)
+		if got.Code != ExitUsage || !strings.Contains(got.Stderr, want) {
 			t.Errorf("install %q: %+v, want exit code 2 and %q", args, got, want)
 		}
 	}
@@ -53,7 +53,7 @@ func TestInstallFindsUnsafeChangesOfAGateway(t *testing.T) {
 		}
 
 		// The shell's variable must not hide the change.
-		shell := &app{stderr: io.Discard, environ: []string{"ONCED_NAMESPACE=mine"}}
+		shell := &App{Stderr: io.Discard, Environ: []string{"ONCED_NAMESPACE=mine"}}
 		s, err := shell.readServiceSettings(hostinstall.SettingsRequest{
 			Service: hostinstall.Gateway, Args: []string{"--config", dir + "/next.toml"}, FormerFile: dir + "/old.toml",
 		})
@@ -79,7 +79,7 @@ func TestInstallRefusesAGatewayFileThatLacksARequiredSetting(t *testing.T) {
 		"preserve-host = false": {"ONCED_NAMESPACE=default"},
 		"":                      {"ONCED_NAMESPACE=default", "ONCED_PRESERVE_HOST=false"},
 	} {
-		shell := &app{stderr: io.Discard, environ: []string{"ONCED_NAMESPACE=mine"}}
+		shell := &App{Stderr: io.Discard, Environ: []string{"ONCED_NAMESPACE=mine"}}
 		_, err := shell.readServiceSettings(hostinstall.SettingsRequest{
 			Service: hostinstall.Gateway, Args: []string{"--config", file}, Environment: unitVariables,
 		})
@@ -93,11 +93,11 @@ func TestInstallRefusesAGatewayFileThatLacksARequiredSetting(t *testing.T) {
 func TestInstallChecksThePathsAndTheArchiveEnvOfANode(t *testing.T) {
 	t.Parallel()
 	read := func(toml, archiveEnv string) (*hostinstall.Settings, error) {
-		config := writeConfigWithArchiveEnv(t, archiveEnv)
+		config := WriteConfigWithArchiveEnv(t, archiveEnv)
 		if err := os.WriteFile(config, []byte(toml), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return (&app{stderr: io.Discard}).readServiceSettings(hostinstall.SettingsRequest{
+		return (&App{Stderr: io.Discard}).readServiceSettings(hostinstall.SettingsRequest{
 			Service: hostinstall.Node, Args: []string{"--config", config}, Environment: []string{"ONCED_DATA_DIR=/var/lib/onced"},
 		})
 	}
@@ -135,7 +135,7 @@ func TestInstallKnowsTheFilesThatAGatewayNames(t *testing.T) {
 		}
 	}
 
-	s, err := (&app{stderr: io.Discard}).readServiceSettings(hostinstall.SettingsRequest{Service: hostinstall.Gateway, Args: []string{"--config", dir + "/g.toml"}})
+	s, err := (&App{Stderr: io.Discard}).readServiceSettings(hostinstall.SettingsRequest{Service: hostinstall.Gateway, Args: []string{"--config", dir + "/g.toml"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,24 +19,24 @@ import (
 	"github.com/onced/onced/internal/cmdline"
 )
 
-func (a *app) keyCommand() *cobra.Command {
+func (a *App) keyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "key",
 		Short:   "Inspect and list keys, and redact stored responses",
 		Example: "  onced key get order-0001\n  onced key ls -n payments",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    showHelpOrRejectSubcommand,
+		RunE:    ShowHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(a.keyGetCommand(), a.keyLsCommand(), a.keyRedactCommand())
 	return cmd
 }
 
-func (a *app) keyGetCommand() *cobra.Command {
+func (a *App) keyGetCommand() *cobra.Command {
 	var (
-		client    apiClient
-		reader    readerWithConsistencyFlag
+		client    APIClient
+		reader    ReaderWithConsistencyFlag
 		namespace string
-		sent      sentKeyFlags
+		sent      SentKeyFlags
 		search    string
 		watch     bool
 	)
@@ -66,33 +66,33 @@ own status. -o json has it as it is stored. The role read sees no response.`,
 				return requireOneKeyArg(cmd, args)
 			}
 			if len(args) > 0 {
-				return usageErrorf("--search cannot be used together with KEY or --sent")
+				return UsageErrorf("--search cannot be used together with KEY or --sent")
 			}
 			return refuseEmptyFlags(cmd, "search")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			subject := errorHintSubject{verb: "get", namespace: namespace}
+			subject := ErrorHintSubject{Verb: "get", Namespace: namespace}
 			if len(args) > 0 {
-				subject.key = args[0]
+				subject.Key = args[0]
 			}
 
-			show := func(a *app) error {
-				lookup := keyLookup{keyFinder{app: a, client: &client, reader: reader}}
+			show := func(a *App) error {
+				lookup := keyLookup{KeyFinder{App: a, Client: &client, Reader: reader}}
 				if search != "" {
 					return lookup.searchUncertainKeys(cmd.Context(), namespace, search)
 				}
 				if sent.Sent == "" {
 					return lookup.showKey(cmd.Context(), subject)
 				}
-				found, err := lookup.findStoredKeyOfSent(cmd.Context(),
-					errorHintSubject{verb: "get --sent", namespace: namespace}, sent.Key)
+				found, err := lookup.FindStoredKeyOfSent(cmd.Context(),
+					ErrorHintSubject{Verb: "get --sent", Namespace: namespace}, sent.Key)
 				if err != nil {
-					return a.explainCallError(err, found, client.out)
+					return a.ExplainCallError(err, found, client.Out)
 				}
 				return lookup.showKey(cmd.Context(), found)
 			}
 			if watch {
-				return a.runWatchLoop(cmd.Context(), show)
+				return a.RunWatchLoop(cmd.Context(), show)
 			}
 			return show(a)
 		},
@@ -101,11 +101,11 @@ own status. -o json has it as it is stored. The role read sees no response.`,
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&namespace, "namespace", "n", "", "namespace of the key (default: search all)")
-	sent.addAsAlternativeToKeyArg(cmd)
+	sent.AddAsAlternativeToKeyArg(cmd)
 	addUncertainSearchFlag(cmd, &search)
-	addWatchFlag(cmd, &watch)
-	reader.addFlag(cmd)
-	client.addFlags(cmd)
+	AddWatchFlag(cmd, &watch)
+	reader.AddFlag(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
@@ -189,26 +189,26 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 }
 
 // keyLookup finds the record of a key, and prints what is known about it.
-type keyLookup struct{ keyFinder }
+type keyLookup struct{ KeyFinder }
 
 // showKey prints the record of subject.key. If subject has no namespace, it looks in all of them.
-func (l *keyLookup) showKey(ctx context.Context, subject errorHintSubject) error {
-	if subject.namespace == "" {
-		found, at, err := l.findInAllNamespaces(ctx, subject.key)
+func (l *keyLookup) showKey(ctx context.Context, subject ErrorHintSubject) error {
+	if subject.Namespace == "" {
+		found, at, err := l.findInAllNamespaces(ctx, subject.Key)
 		if err != nil {
-			return l.explainCallError(err, subject, l.client.out)
+			return l.ExplainCallError(err, subject, l.Client.Out)
 		}
 		if len(found) > 1 {
 			return l.printNamespacesWithKey(found, at)
 		}
-		subject.namespace = found[0].Namespace
+		subject.Namespace = found[0].Namespace
 	}
-	r, err := l.reader.get(ctx, l.app, l.client, namespaceAPIPath(subject.namespace, "records", subject.key), nil)
+	r, err := l.Reader.Get(ctx, l.App, l.Client, NamespaceAPIPath(subject.Namespace, "records", subject.Key), nil)
 	if err != nil {
-		return l.explainCallError(err, subject, l.client.out)
+		return l.ExplainCallError(err, subject, l.Client.Out)
 	}
-	if l.client.out.json {
-		return l.printRawResponse(r)
+	if l.Client.Out.JSON {
+		return l.PrintRawResponse(r)
 	}
 	return l.printRecordDetails(ctx, r)
 }
@@ -217,42 +217,42 @@ func (l *keyLookup) showKey(ctx context.Context, subject errorHintSubject) error
 // returns only one: if several namespaces have the key, that of default, or an error if
 // there is none in default.
 func (l *keyLookup) findInAllNamespaces(ctx context.Context, key string) (found []idem.Record, at time.Time, err error) {
-	r, err := l.reader.get(ctx, l.app, l.client, "/v1/find", newQuery("key", key))
+	r, err := l.Reader.Get(ctx, l.App, l.Client, "/v1/find", NewQuery("key", key))
 	if err != nil {
 		return nil, at, err
 	}
 	var list idem.RecordList
-	if err := unmarshalResponse(r, &list); err != nil {
+	if err := UnmarshalResponse(r, &list); err != nil {
 		return nil, at, err
 	}
 	found = list.Records
 	if len(found) == 0 {
 		return nil, at, l.notFoundError(key)
 	}
-	if !l.client.out.json || len(found) < 2 {
+	if !l.Client.Out.JSON || len(found) < 2 {
 		return found, r.Time(), nil
 	}
 	var names []string
 	for _, record := range found {
-		if record.Namespace == defaultNamespace {
+		if record.Namespace == DefaultNamespace {
 			return []idem.Record{record}, r.Time(), nil
 		}
 		names = append(names, record.Namespace)
 	}
-	return nil, at, usageErrorf("%s have this key: choose one with -n", strings.Join(names, " and "))
+	return nil, at, UsageErrorf("%s have this key: choose one with -n", strings.Join(names, " and "))
 }
 
 // notFoundError returns the error for a key that was not found. Without a leader nobody
 // knows whether the key exists, so it returns that problem instead.
 func (l *keyLookup) notFoundError(key string) error {
-	if l.reader.noLeaderErr != nil {
-		return l.reader.noLeaderErr
+	if l.Reader.NoLeaderErr != nil {
+		return l.Reader.NoLeaderErr
 	}
 	p := idem.Problem{
 		Type: "about:blank", Title: "No such key", Status: http.StatusNotFound, Code: idem.CodeNotFound, Key: key,
 		Detail: "no namespace that you can read has a record of " + key,
 	}
-	body, err := marshalBody(p)
+	body, err := MarshalBody(p)
 	if err != nil {
 		return err
 	}
@@ -263,24 +263,24 @@ func (l *keyLookup) notFoundError(key string) error {
 func (l *keyLookup) printNamespacesWithKey(found []idem.Record, at time.Time) error {
 	lines := []string{"NAMESPACE\tKEY\tSTATUS\tOPERATION"}
 	for _, r := range found {
-		lines = append(lines, strings.Join([]string{r.Namespace, r.Key, describeRecordStatus(&r, at), orDash(r.Operation)}, "\t"))
+		lines = append(lines, strings.Join([]string{r.Namespace, r.Key, describeRecordStatus(&r, at), OrDash(r.Operation)}, "\t"))
 	}
-	if err := printTableFittedToTerminal(l.stdout, lines...); err != nil {
+	if err := PrintTableFittedToTerminal(l.Stdout, lines...); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(l.stderr, "\ninspect one of them: "+
-		errorHintSubject{}.commandLineForKey("key get", found[0].Key, "-n", found[0].Namespace))
+	_, err := fmt.Fprintln(l.Stderr, "\ninspect one of them: "+
+		ErrorHintSubject{}.CommandLineForKey("key get", found[0].Key, "-n", found[0].Namespace))
 	return err
 }
 
 func (l *keyLookup) printRecordDetails(ctx context.Context, r *apicall.Response) error {
 	var record idem.Record
-	if err := unmarshalResponse(r, &record); err != nil {
+	if err := UnmarshalResponse(r, &record); err != nil {
 		return err
 	}
 	lines := append([]string{"key\t" + record.Key, "namespace\t" + record.Namespace},
 		recordDetailLines(&record, r.Time())...)
-	if err := printTable(l.stdout, lines...); err != nil {
+	if err := PrintTable(l.Stdout, lines...); err != nil {
 		return err
 	}
 	if err := l.printKeyHistory(ctx, &record); err != nil || record.Status != "uncertain" || record.Token == "" {
@@ -291,20 +291,20 @@ func (l *keyLookup) printRecordDetails(ctx context.Context, r *apicall.Response)
 
 // printKeyHistory prints what has happened to the key, if a node knows it.
 func (l *keyLookup) printKeyHistory(ctx context.Context, record *idem.Record) error {
-	r, err := l.reader.get(ctx, l.app, l.client, namespaceAPIPath(record.Namespace, "records", record.Key, "events"), nil)
+	r, err := l.Reader.Get(ctx, l.App, l.Client, NamespaceAPIPath(record.Namespace, "records", record.Key, "events"), nil)
 	if err != nil {
 		return nil // the record has been shown, and says the same in fewer words
 	}
 	var history idem.Story
-	if err := unmarshalResponse(r, &history); err != nil || len(history.Events) == 0 {
+	if err := UnmarshalResponse(r, &history); err != nil || len(history.Events) == 0 {
 		return err
 	}
 
-	fmt.Fprintln(l.stdout)
+	fmt.Fprintln(l.Stdout)
 	for _, e := range history.Events {
 		what := e.Kind
 		if e.Count > 1 {
-			what += " " + formatThousands(int64(e.Count)) + " times"
+			what += " " + FormatThousands(int64(e.Count)) + " times"
 		}
 		if e.Actor != "" {
 			what += " by " + e.Actor
@@ -315,7 +315,7 @@ func (l *keyLookup) printKeyHistory(ctx context.Context, record *idem.Record) er
 		if e.Detail != "" {
 			what += ": " + e.Detail
 		}
-		if _, err := fmt.Fprintf(l.stdout, "%s  %s\n", trimFractionalSeconds(e.Time), replaceBidiControls(what)); err != nil {
+		if _, err := fmt.Fprintf(l.Stdout, "%s  %s\n", TrimFractionalSeconds(e.Time), ReplaceBidiControls(what)); err != nil {
 			return err
 		}
 	}
@@ -326,7 +326,7 @@ func (l *keyLookup) printKeyHistory(ctx context.Context, record *idem.Record) er
 // service can be asked, the command for that comes first.
 func (l *keyLookup) printResolveCommands(record *idem.Record) error {
 	resolve := func(flags string) string {
-		return errorHintSubject{namespace: record.Namespace}.commandLineForKey("resolve", record.Key, flags)
+		return ErrorHintSubject{Namespace: record.Namespace}.CommandLineForKey("resolve", record.Key, flags)
 	}
 
 	text := "\nCheck in the affected system whether the work was done. Then resolve the key with one of these:\n"
@@ -366,14 +366,14 @@ func (l *keyLookup) printResolveCommands(record *idem.Record) error {
 			resolve(fmt.Sprintf("--token %s --verdict %s --expected-version %d --actor \"$USER\" --reason '%s'",
 				record.Token, choice.verdict, record.Version, reasonPlaceholder))
 	}
-	_, err := fmt.Fprintln(l.stdout, text)
+	_, err := fmt.Fprintln(l.Stdout, text)
 	return err
 }
 
-func (a *app) keyLsCommand() *cobra.Command {
+func (a *App) keyLsCommand() *cobra.Command {
 	var (
-		client                    apiClient
-		reader                    readerWithConsistencyFlag
+		client                    APIClient
+		reader                    ReaderWithConsistencyFlag
 		namespace, status, prefix string
 		search, cursor            string
 		limit                     int
@@ -399,24 +399,24 @@ from where it stopped. With -o json, the search is complete if there is no nextC
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 1 {
-				return usageErrorf("--limit %d: use 1 or more, or --all", limit)
+				return UsageErrorf("--limit %d: use 1 or more, or --all", limit)
 			}
 			if all {
 				if cmd.Flags().Changed("limit") {
-					return usageErrorf("--limit and --all cannot be used together")
+					return UsageErrorf("--limit and --all cannot be used together")
 				}
 				limit = 1<<63 - 1
 			}
 
 			if cmd.Flags().Changed("search") {
 				if strings.TrimSpace(search) == "" {
-					return usageErrorf("--search is empty: give the text to look for")
+					return UsageErrorf("--search is empty: give the text to look for")
 				}
 				if err := refuseEmptyFlags(cmd, "namespace", "cursor"); err != nil {
 					return err
 				}
 				scan := &keySearch{
-					app:    a,
+					App:    a,
 					client: &client,
 					reader: &reader,
 					text:   search,
@@ -434,22 +434,22 @@ from where it stopped. With -o json, the search is complete if there is no nextC
 			if err := refuseFlagsIfSet(cmd, "requires --search", "cursor"); err != nil {
 				return err
 			}
-			return a.listKeys(cmd.Context(), &client, &reader, namespace, newQuery("status", status, "prefix", prefix), limit)
+			return a.listKeys(cmd.Context(), &client, &reader, namespace, NewQuery("status", status, "prefix", prefix), limit)
 		},
 	}
 
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
-	flags.StringVar(&status, "status", "", strings.Join(recordStatuses, ", "))
+	AddNamespaceFlag(cmd, &namespace)
+	flags.StringVar(&status, "status", "", strings.Join(RecordStatuses, ", "))
 	flags.StringVar(&prefix, "prefix", "", "filter by key prefix")
 	flags.StringVar(&search, "search", "", "text to look for in keys, operations and request ids; without -n, in all namespaces")
 	flags.StringVar(&cursor, "cursor", "", "with --search: go on from where an earlier search has stopped")
 	flags.IntVar(&limit, "limit", 100, "maximum number of keys to list")
 	flags.BoolVar(&all, "all", false, "list all keys, without a limit")
-	reader.addFlag(cmd)
-	client.addFlags(cmd)
-	_ = cmd.RegisterFlagCompletionFunc("status", cobra.FixedCompletions(recordStatuses, cobra.ShellCompDirectiveNoFileComp))
+	reader.AddFlag(cmd)
+	client.AddFlags(cmd)
+	_ = cmd.RegisterFlagCompletionFunc("status", cobra.FixedCompletions(RecordStatuses, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
@@ -461,29 +461,29 @@ type recordPage struct {
 
 // listKeys prints up to limit records. It prints each page while it fetches the next,
 // because a namespace may have millions of records.
-func (a *app) listKeys(
-	ctx context.Context, client *apiClient, reader *readerWithConsistencyFlag, namespace string, query url.Values,
+func (a *App) listKeys(
+	ctx context.Context, client *APIClient, reader *ReaderWithConsistencyFlag, namespace string, query url.Values,
 	limit int,
 ) error {
 	var list recordListJSONWriter
 	var printing errgroup.Group
 	for printed := 0; ; {
-		query.Set("limit", strconv.Itoa(min(limit-printed, maxPageSize)))
-		r, err := reader.get(ctx, a, client, namespaceAPIPath(namespace, "records"), query)
+		query.Set("limit", strconv.Itoa(min(limit-printed, MaxPageSize)))
+		r, err := reader.Get(ctx, a, client, NamespaceAPIPath(namespace, "records"), query)
 		if err != nil {
 			_ = printing.Wait() // the error comes after the pages
-			return a.explainCallError(err, errorHintSubject{verb: "key ls", namespace: namespace}, client.out)
+			return a.ExplainCallError(err, ErrorHintSubject{Verb: "key ls", Namespace: namespace}, client.Out)
 		}
 		var page recordPage
-		if err := cmp.Or(unmarshalResponse(r, &page), printing.Wait()); err != nil {
+		if err := cmp.Or(UnmarshalResponse(r, &page), printing.Wait()); err != nil {
 			return err
 		}
 
 		first := printed == 0
 		printed += len(page.Records)
 		printing.Go(func() error {
-			if client.out.json {
-				return list.writeRecords(a.stdout, page.Records)
+			if client.Out.JSON {
+				return list.writeRecords(a.Stdout, page.Records)
 			}
 			return a.printRecordTablePage(page, r.Time(), first)
 		})
@@ -493,12 +493,12 @@ func (a *app) listKeys(
 				return err
 			}
 			switch {
-			case client.out.json:
-				return list.finish(a.stdout, page.NextCursor)
+			case client.Out.JSON:
+				return list.finish(a.Stdout, page.NextCursor)
 			case printed == 0:
-				fmt.Fprintln(a.stderr, "no such keys in "+namespace)
+				fmt.Fprintln(a.Stderr, "no such keys in "+namespace)
 			case page.NextCursor != "":
-				fmt.Fprintln(a.stderr, "there are more: --limit N, or --all")
+				fmt.Fprintln(a.Stderr, "there are more: --limit N, or --all")
 			}
 			return nil
 		}
@@ -507,25 +507,25 @@ func (a *app) listKeys(
 }
 
 // printRecordTablePage prints a page for people. The first page has a heading.
-func (a *app) printRecordTablePage(page recordPage, now time.Time, first bool) error {
+func (a *App) printRecordTablePage(page recordPage, now time.Time, first bool) error {
 	var lines []string
 	if first && len(page.Records) > 0 {
 		lines = append(lines, "KEY\tSTATUS\tATTEMPT\tREPLAYS\tOPERATION")
 	}
 	for _, raw := range page.Records {
-		record, err := unmarshalRecord(raw)
+		record, err := UnmarshalRecord(raw)
 		if err != nil {
 			return err
 		}
 		lines = append(lines, recordTableRow(&record, now))
 	}
-	return printTableFittedToTerminal(a.stdout, lines...)
+	return PrintTableFittedToTerminal(a.Stdout, lines...)
 }
 
 // recordTableRow returns a record's line in a list.
 func recordTableRow(r *idem.Record, now time.Time) string {
 	return strings.Join([]string{
-		r.Key, describeRecordStatus(r, now), fmt.Sprint(r.Attempt), fmt.Sprint(r.Replays), orDash(r.Operation),
+		r.Key, describeRecordStatus(r, now), fmt.Sprint(r.Attempt), fmt.Sprint(r.Replays), OrDash(r.Operation),
 	}, "\t")
 }
 
@@ -534,24 +534,24 @@ func describeRecordStatus(r *idem.Record, now time.Time) string {
 	switch r.Status {
 	case "pending":
 		if end, err := time.Parse(time.RFC3339, r.LeaseExpiresAt); err == nil {
-			return fmt.Sprintf("pending (%s left)", humanDuration(end.Sub(now)))
+			return fmt.Sprintf("pending (%s left)", HumanDuration(end.Sub(now)))
 		}
 	case "uncertain":
-		return "uncertain for " + humanDurationSince(r.UncertainSince, now)
+		return "uncertain for " + HumanDurationSince(r.UncertainSince, now)
 	case "expired":
-		return fmt.Sprintf("expired %s ago, was %s", humanDurationSince(r.ExpiresAt, now), r.Verdict)
+		return fmt.Sprintf("expired %s ago, was %s", HumanDurationSince(r.ExpiresAt, now), r.Verdict)
 	}
 	if r.SettledAt == "" {
 		return r.Status
 	}
-	return r.Status + " " + humanDurationSince(r.SettledAt, now) + " ago"
+	return r.Status + " " + HumanDurationSince(r.SettledAt, now) + " ago"
 }
 
-func (a *app) keyRedactCommand() *cobra.Command {
+func (a *App) keyRedactCommand() *cobra.Command {
 	var (
-		client    apiClient
+		client    APIClient
 		namespace string
-		why       reasonAndActor
+		why       ReasonAndActor
 	)
 	cmd := &cobra.Command{
 		Use:   "redact KEY --reason REASON",
@@ -569,22 +569,22 @@ log's files until newer entries replace it.`,
 		Example: "  onced key redact order-0001 --reason 'the customer asked for it'",
 		Args:    requireOneKeyArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := why.requireReason(); err != nil {
+			if err := why.RequireReason(); err != nil {
 				return err
 			}
 			body := struct {
 				Key string `json:"key"`
-				reasonAndActor
+				ReasonAndActor
 			}{args[0], why}
 			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "redact", namespace: namespace, key: args[0]}, body, 0)
+				ErrorHintSubject{Verb: "redact", Namespace: namespace, Key: args[0]}, body, 0)
 		},
 	}
 	cmd.Flags().SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
-	why.addFlags(cmd)
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	client.addFlags(cmd)
+	AddNamespaceFlag(cmd, &namespace)
+	why.AddFlags(cmd)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
+	client.AddFlags(cmd)
 	return cmd
 }
 

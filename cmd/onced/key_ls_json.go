@@ -4,6 +4,7 @@ import (
 	"encoding/json/jsontext"
 	"fmt"
 	"io"
+	"strconv"
 )
 
 // recordListJSONWriter prints pages of records as one idem.RecordList. A page may be empty.
@@ -29,7 +30,7 @@ func (l *recordListJSONWriter) writeRecords(w io.Writer, records []jsontext.Valu
 // finish completes the list. cursor is empty if it has all records.
 func (l *recordListJSONWriter) finish(w io.Writer, cursor string) error {
 	if cursor != "" {
-		cursor = `,"nextCursor":` + quote(cursor) // it is printable ASCII
+		cursor = `,"nextCursor":` + strconv.Quote(cursor) // it is printable ASCII
 	}
 	_, err := fmt.Fprintf(w, "]%s}\n", cursor)
 	return err

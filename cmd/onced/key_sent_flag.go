@@ -11,23 +11,23 @@ import (
 	"github.com/onced/onced/internal/sentkey"
 )
 
-// sentKeyFlags name a key as a client sent it to a guard.
-type sentKeyFlags struct{ sentkey.Key }
+// SentKeyFlags name a key as a client sent it to a guard.
+type SentKeyFlags struct{ sentkey.Key }
 
-func (s *sentKeyFlags) addFlags(cmd *cobra.Command, usage string) {
+func (s *SentKeyFlags) AddFlags(cmd *cobra.Command, usage string) {
 	cmd.Flags().StringVar(&s.Sent, "sent", "", usage)
 	cmd.Flags().StringVar(&s.Caller, "caller-id", "", "with --sent: the caller's id, as the namespace's caller rule defines it")
 	cmd.Flags().StringVar(&s.Mode, "mode", "", "with --sent: live or test, if the route has key-mode")
 }
 
-// validate checks the flags. After it, Sent is empty only if they were not given.
-func (s *sentKeyFlags) validate(cmd *cobra.Command) error {
+// Validate checks the flags. After it, Sent is empty only if they were not given.
+func (s *SentKeyFlags) Validate(cmd *cobra.Command) error {
 	if !cmd.Flags().Changed("sent") {
 		switch {
 		case s.Caller != "":
-			return usageErrorf("--caller-id requires --sent")
+			return UsageErrorf("--caller-id requires --sent")
 		case s.Mode != "":
-			return usageErrorf("--mode requires --sent")
+			return UsageErrorf("--mode requires --sent")
 		}
 		return nil
 	}
@@ -39,112 +39,112 @@ func (s *sentKeyFlags) validate(cmd *cobra.Command) error {
 		s.Sent = read
 	}
 	if err := s.Check(); err != nil {
-		return usageErrorf("--sent: %s", err.Detail)
+		return UsageErrorf("--sent: %s", err.Detail)
 	}
 	return nil
 }
 
-// addAsAlternativeToKeyArg adds the flags to a command whose argument is a KEY.
-func (s *sentKeyFlags) addAsAlternativeToKeyArg(cmd *cobra.Command) {
-	s.addFlags(cmd, "the key as a client sent it to a gateway, instead of KEY")
+// AddAsAlternativeToKeyArg adds the flags to a command whose argument is a KEY.
+func (s *SentKeyFlags) AddAsAlternativeToKeyArg(cmd *cobra.Command) {
+	s.AddFlags(cmd, "the key as a client sent it to a gateway, instead of KEY")
 	check := cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		switch err := s.validate(cmd); {
+		switch err := s.Validate(cmd); {
 		case err != nil:
 			return err
 		case s.Sent == "":
 			return check(cmd, args)
 		case len(args) > 0:
-			return usageErrorf("KEY and --sent cannot be used together")
+			return UsageErrorf("KEY and --sent cannot be used together")
 		}
 		return check(cmd, []string{s.Sent})
 	}
 }
 
-// wrapCommandWithSentFlag lets a command that changes the record of KEY take --sent instead.
-func (a *app) wrapCommandWithSentFlag(cmd *cobra.Command, client *apiClient, namespace *string) {
-	var sent sentKeyFlags
-	sent.addAsAlternativeToKeyArg(cmd)
+// WrapCommandWithSentFlag lets a command that changes the record of KEY take --sent instead.
+func (a *App) WrapCommandWithSentFlag(cmd *cobra.Command, client *APIClient, namespace *string) {
+	var sent SentKeyFlags
+	sent.AddAsAlternativeToKeyArg(cmd)
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if sent.Sent == "" {
 			return run(cmd, args)
 		}
-		lookup := newStrongKeyFinder(a, client)
-		key, err := lookup.storedKeyForWrite(cmd.Context(), *namespace, sent.Key, cmd.Flags().Changed("token"))
+		lookup := NewStrongKeyFinder(a, client)
+		key, err := lookup.StoredKeyForWrite(cmd.Context(), *namespace, sent.Key, cmd.Flags().Changed("token"))
 		if err != nil {
-			return a.explainCallError(err, errorHintSubject{verb: "get --sent", namespace: *namespace}, client.out)
+			return a.ExplainCallError(err, ErrorHintSubject{Verb: "get --sent", Namespace: *namespace}, client.Out)
 		}
 		return run(cmd, []string{key})
 	}
 }
 
-// keyFinder finds the key under which a namespace stores a key that a client has sent.
-type keyFinder struct {
-	*app
-	client *apiClient
-	reader readerWithConsistencyFlag
+// KeyFinder finds the key under which a namespace stores a key that a client has sent.
+type KeyFinder struct {
+	*App
+	Client *APIClient
+	Reader ReaderWithConsistencyFlag
 }
 
-// newStrongKeyFinder returns a keyFinder that never accepts one node's stale view.
-func newStrongKeyFinder(a *app, client *apiClient) *keyFinder {
-	return &keyFinder{app: a, client: client, reader: readerWithConsistencyFlag{consistency: "strong"}}
+// NewStrongKeyFinder returns a KeyFinder that never accepts one node's stale view.
+func NewStrongKeyFinder(a *App, client *APIClient) *KeyFinder {
+	return &KeyFinder{App: a, Client: client, Reader: ReaderWithConsistencyFlag{Consistency: "strong"}}
 }
 
-// storedKeyForWrite returns the stored key for a command that changes its record. Without --mode,
+// StoredKeyForWrite returns the stored key for a command that changes its record. Without --mode,
 // it accepts a record of a key-mode route only if a fencing token identifies that record.
-func (l *keyFinder) storedKeyForWrite(ctx context.Context, namespace string, k sentkey.Key, hasToken bool) (string, error) {
-	ns, err := l.fetchNamespace(ctx, namespace)
+func (l *KeyFinder) StoredKeyForWrite(ctx context.Context, namespace string, k sentkey.Key, hasToken bool) (string, error) {
+	ns, err := l.FetchNamespace(ctx, namespace)
 	if err != nil {
 		return "", err
 	}
-	if rule := callerRuleOf(ns); !sentkey.SeparatesCallers(rule) {
+	if rule := CallerRuleOf(ns); !sentkey.SeparatesCallers(rule) {
 		k = k.WithoutCaller()
 	} else if k.Caller == "" {
-		return "", usageErrorf("--caller-id is required: %s identifies callers by %s", namespace, rule)
+		return "", UsageErrorf("--caller-id is required: %s identifies callers by %s", namespace, rule)
 	}
-	subject, err := l.findStoredKeyOfSent(ctx, errorHintSubject{namespace: namespace}, k)
+	subject, err := l.FindStoredKeyOfSent(ctx, ErrorHintSubject{Namespace: namespace}, k)
 	if err == nil && !hasToken && !slices.Contains(
-		slices.Concat(k.StoredVariants(), k.NamesToImport(), k.WithoutCaller().StoredVariants()), subject.key,
+		slices.Concat(k.StoredVariants(), k.NamesToImport(), k.WithoutCaller().StoredVariants()), subject.Key,
 	) {
-		err = usageErrorf("--mode is required: the key was sent to a route with key-mode; use live or test")
+		err = UsageErrorf("--mode is required: the key was sent to a route with key-mode; use live or test")
 	}
-	return subject.key, err
+	return subject.Key, err
 }
 
-// findStoredKeyOfSent returns subject with the stored key that the record of k has, or would get. As in a
+// FindStoredKeyOfSent returns subject with the stored key that the record of k has, or would get. As in a
 // reserve, a released record counts only if there is no other.
-func (l *keyFinder) findStoredKeyOfSent(
-	ctx context.Context, subject errorHintSubject, k sentkey.Key,
-) (errorHintSubject, error) {
+func (l *KeyFinder) FindStoredKeyOfSent(
+	ctx context.Context, subject ErrorHintSubject, k sentkey.Key,
+) (ErrorHintSubject, error) {
 	own := k.NamesToSearch()
 	names := own
 	if k.Caller != "" {
 		names = slices.Concat(own, k.WithoutCaller().NamesToSearch())
 	}
 
-	var unreleased, released []errorHintSubject
+	var unreleased, released []ErrorHintSubject
 	for _, name := range names {
-		r, err := l.reader.get(ctx, l.app, l.client, "/v1/find", newQuery("key", name))
+		r, err := l.Reader.Get(ctx, l.App, l.Client, "/v1/find", NewQuery("key", name))
 		if err != nil {
 			return subject, err
 		}
 		var list idem.RecordList
-		if err := unmarshalResponse(r, &list); err != nil {
+		if err := UnmarshalResponse(r, &list); err != nil {
 			return subject, err
 		}
 
 		for _, record := range list.Records {
-			if subject.namespace != "" && record.Namespace != subject.namespace {
+			if subject.Namespace != "" && record.Namespace != subject.Namespace {
 				continue
 			}
 			found := subject
-			if found.key = name; !slices.Contains(own, name) {
-				ns, err := l.fetchNamespace(ctx, record.Namespace)
+			if found.Key = name; !slices.Contains(own, name) {
+				ns, err := l.FetchNamespace(ctx, record.Namespace)
 				if err != nil {
 					return subject, err
 				}
-				if found.namespace = ns.Name; !sharesKeysAcrossCallers(ns) {
+				if found.Namespace = ns.Name; !sharesKeysAcrossCallers(ns) {
 					continue
 				}
 			}
@@ -162,28 +162,28 @@ func (l *keyFinder) findStoredKeyOfSent(
 
 	has := func(mode string) bool {
 		k := sentkey.Key{Sent: k.Sent, Caller: k.Caller, Mode: mode}
-		return slices.ContainsFunc(unreleased, func(subject errorHintSubject) bool {
-			return slices.Contains(append(k.StoredVariants(), k.WithoutCaller().StoredVariants()...), subject.key)
+		return slices.ContainsFunc(unreleased, func(subject ErrorHintSubject) bool {
+			return slices.Contains(append(k.StoredVariants(), k.WithoutCaller().StoredVariants()...), subject.Key)
 		})
 	}
 	if has("live") && has("test") {
-		return subject, usageErrorf("--mode is required: the key was sent in both live and test mode")
+		return subject, UsageErrorf("--mode is required: the key was sent in both live and test mode")
 	}
 
-	subject.key = k.Unquoted().Stored()
-	return slices.Concat(unreleased, released, []errorHintSubject{subject})[0], nil
+	subject.Key = k.Unquoted().Stored()
+	return slices.Concat(unreleased, released, []ErrorHintSubject{subject})[0], nil
 }
 
-func (l *keyFinder) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
-	r, err := l.reader.get(ctx, l.app, l.client, namespaceAPIPath(name), nil)
+func (l *KeyFinder) FetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
+	r, err := l.Reader.Get(ctx, l.App, l.Client, NamespaceAPIPath(name), nil)
 	if err != nil {
 		return nil, err
 	}
 	ns := &idem.Namespace{}
-	return ns, unmarshalResponse(r, ns)
+	return ns, UnmarshalResponse(r, ns)
 }
 
-func callerRuleOf(ns *idem.Namespace) string {
+func CallerRuleOf(ns *idem.Namespace) string {
 	if ns.Policy.Caller == nil {
 		return ""
 	}
@@ -192,7 +192,7 @@ func callerRuleOf(ns *idem.Namespace) string {
 
 // sharesKeysAcrossCallers reports whether guards look for a key without its caller, too.
 func sharesKeysAcrossCallers(ns *idem.Namespace) bool {
-	return slices.ContainsFunc(append([]string{callerRuleOf(ns)}, ns.FormerCallers...), func(rule string) bool {
+	return slices.ContainsFunc(append([]string{CallerRuleOf(ns)}, ns.FormerCallers...), func(rule string) bool {
 		return !sentkey.SeparatesCallers(rule)
 	})
 }

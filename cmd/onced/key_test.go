@@ -24,10 +24,10 @@ func TestKeyGetShellQuotesTheProbeURLInItsResolveCommand(t *testing.T) {
 	node := httptest.NewServer(cluster)
 	defer node.Close()
 	const probe = "http://127.0.0.1/?a=$(echo\\t1)&b='`id`;"
-	postToCluster(t, cluster, "reserve", `{"key":"order-0001","probe":"`+strings.ReplaceAll(probe, `\`, `\\`)+`"}`)
+	PostToCluster(t, cluster, "reserve", `{"key":"order-0001","probe":"`+strings.ReplaceAll(probe, `\`, `\\`)+`"}`)
 	cluster.Advance(time.Hour)
-	got := program.run(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
-	_, after, found := strings.Cut(got.stdout, "\nonced resolve order-0001 --probe ")
+	got := program.Run(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
+	_, after, found := strings.Cut(got.Stdout, "\nonced resolve order-0001 --probe ")
 	if !found {
 		t.Fatalf("key get of an uncertain key with a probe: %+v, want a resolve --probe command", got)
 	}
@@ -44,20 +44,20 @@ func TestPrintedCommandsWorkForKeysThatLookLikeFlags(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	postToCluster(t, cluster, "reserve", `{"key":"--dry-run"}`)
+	PostToCluster(t, cluster, "reserve", `{"key":"--dry-run"}`)
 	cluster.Advance(time.Hour)
 	environ := []string{"ONCED_ENDPOINTS=" + node.URL}
 	fill := strings.NewReplacer(`"$USER"`, "alice", "'"+reasonPlaceholder+"'", "looked")
-	pasted := func(text, before string) commandResult {
+	pasted := func(text, before string) Result {
 		_, line, found := strings.Cut(text, before+"onced ")
 		if !found {
 			t.Fatalf("the output is %q, want a command to paste", text)
 		}
 		line, _, _ = strings.Cut(line, "\n")
-		return program.run(t, environ, "", strings.Fields(fill.Replace(line))...)
+		return program.Run(t, environ, "", strings.Fields(fill.Replace(line))...)
 	}
-	keyGet := pasted(program.run(t, environ, "", "uncertain").stderr, "inspect the oldest: ")
-	if got := pasted(keyGet.stdout, "\n"); got.code != exitOK || !strings.Contains(got.stdout, "committed") {
+	keyGet := pasted(program.Run(t, environ, "", "uncertain").Stderr, "inspect the oldest: ")
+	if got := pasted(keyGet.Stdout, "\n"); got.Code != ExitOK || !strings.Contains(got.Stdout, "committed") {
 		t.Errorf("the pasted resolve of the key --dry-run: %+v, want it committed; key get gave %+v", got, keyGet)
 	}
 }
@@ -69,17 +69,17 @@ func TestKeysThatRerunAreShownAsNeedingNoOperator(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	if got := program.run(t, nil, "", "ns", "set", "cron", "--on-lease-expiry", "rerun", "--keep-forever=false", "--endpoints", node.URL); got.code != exitOK {
+	if got := program.Run(t, nil, "", "ns", "set", "cron", "--on-lease-expiry", "rerun", "--keep-forever=false", "--endpoints", node.URL); got.Code != ExitOK {
 		t.Fatalf("ns set: %+v, want exit code 0", got)
 	}
-	if got := program.run(t, nil, "", "reserve", "job-0001", "-n", "cron", "--endpoints", node.URL); got.code != exitOK {
+	if got := program.Run(t, nil, "", "reserve", "job-0001", "-n", "cron", "--endpoints", node.URL); got.Code != ExitOK {
 		t.Fatalf("reserve: %+v, want exit code 0", got)
 	}
 	cluster.Advance(time.Hour)
-	if got := program.run(t, nil, "", "uncertain", "--endpoints", node.URL); !strings.Contains(got.stdout, "1 of these need no operator") {
+	if got := program.Run(t, nil, "", "uncertain", "--endpoints", node.URL); !strings.Contains(got.Stdout, "1 of these need no operator") {
 		t.Errorf("uncertain with a key that reruns: %+v, want \"1 of these need no operator\"", got)
 	}
-	if got := program.run(t, nil, "", "key", "get", "job-0001", "-n", "cron", "--endpoints", node.URL); !strings.Contains(got.stdout, "THE NEXT CALLER RUNS") {
+	if got := program.Run(t, nil, "", "key", "get", "job-0001", "-n", "cron", "--endpoints", node.URL); !strings.Contains(got.Stdout, "THE NEXT CALLER RUNS") {
 		t.Errorf("key get of a key that reruns: %+v, want \"THE NEXT CALLER RUNS\"", got)
 	}
 }
@@ -91,12 +91,12 @@ func TestOutputReplacesBidiControlCharacters(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	postToCluster(t, cluster, "reserve", `{"key":"order-0001","holder":"web\u200fgpj\u061c"}`)
+	PostToCluster(t, cluster, "reserve", `{"key":"order-0001","holder":"web\u200fgpj\u061c"}`)
 	cluster.Advance(time.Hour)
 	for _, args := range [][]string{{"uncertain"}, {"key", "get", "order-0001"}} {
-		got := program.run(t, nil, "", append(args, "--endpoints", node.URL)...)
-		if !strings.Contains(got.stdout, "web\ufffdgpj\ufffd") || strings.ContainsAny(got.stdout, "\u200f\u061c") {
-			t.Errorf("%s printed %q, want the direction marks in the holder replaced", args, got.stdout)
+		got := program.Run(t, nil, "", append(args, "--endpoints", node.URL)...)
+		if !strings.Contains(got.Stdout, "web\ufffdgpj\ufffd") || strings.ContainsAny(got.Stdout, "\u200f\u061c") {
+			t.Errorf("%s printed %q, want the direction marks in the holder replaced", args, got.Stdout)
 		}
 	}
 }
@@ -108,20 +108,20 @@ func TestPrintedResolveFailsIfTheRecordHasChanged(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	postToCluster(t, cluster, "reserve", `{"key":"order-0001"}`)
+	PostToCluster(t, cluster, "reserve", `{"key":"order-0001"}`)
 	cluster.Advance(time.Hour)
 	printedResolveArgs := func() []string {
-		got := program.run(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
-		_, last, _ := strings.Cut(got.stdout, "the next caller runs\nonced ")
+		got := program.Run(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
+		_, last, _ := strings.Cut(got.Stdout, "the next caller runs\nonced ")
 		return append(strings.Fields(strings.NewReplacer(`"$USER"`, "alice", "'"+reasonPlaceholder+"'", "looked").Replace(last)), "--endpoints", node.URL)
 	}
 	seen := printedResolveArgs()
-	postToCluster(t, cluster, "extend", `{"key":"order-0001","token":"`+fetchFencingTokenOfKey(t, cluster, "order-0001")+`"}`)
+	PostToCluster(t, cluster, "extend", `{"key":"order-0001","token":"`+fetchFencingTokenOfKey(t, cluster, "order-0001")+`"}`)
 	cluster.Advance(time.Hour)
-	if got := program.run(t, nil, "", seen...); got.code != exitConflict || !strings.Contains(got.stderr, "idempotency_stale_version") {
+	if got := program.Run(t, nil, "", seen...); got.Code != ExitConflict || !strings.Contains(got.Stderr, "idempotency_stale_version") {
 		t.Errorf("%s after the record has changed: %+v, want exit code 5 and idempotency_stale_version", seen, got)
 	}
-	if got := program.run(t, nil, "", printedResolveArgs()...); got.code != exitOK {
+	if got := program.Run(t, nil, "", printedResolveArgs()...); got.Code != ExitOK {
 		t.Errorf("the resolve that a new key get prints: %+v, want exit code 0", got)
 	}
 }

@@ -10,20 +10,20 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func (a *app) leaderCommand() *cobra.Command {
+func (a *App) leaderCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "leader",
 		Short:   "Show the leader, or transfer leadership",
 		Example: "  onced leader show\n  onced leader move n2",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    showHelpOrRejectSubcommand,
+		RunE:    ShowHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(a.leaderShowCommand(), a.leaderMoveCommand())
 	return cmd
 }
 
-func (a *app) leaderShowCommand() *cobra.Command {
-	var client apiClient
+func (a *App) leaderShowCommand() *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:     "show",
 		Short:   "Print the id of the leader",
@@ -35,27 +35,27 @@ func (a *app) leaderShowCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().SortFlags = false
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // showLeader prints the leader, and returns the status that names it.
-func (a *app) showLeader(cmd *cobra.Command, client *apiClient) (*idem.ClusterStatus, error) {
-	r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
+func (a *App) showLeader(cmd *cobra.Command, client *APIClient) (*idem.ClusterStatus, error) {
+	r, err := client.Do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
 	if err != nil {
-		return nil, a.explainCallError(err, errorHintSubject{verb: "leader"}, client.out)
+		return nil, a.ExplainCallError(err, ErrorHintSubject{Verb: "leader"}, client.Out)
 	}
 	var status idem.ClusterStatus
-	if err := unmarshalResponse(r, &status); err != nil {
+	if err := UnmarshalResponse(r, &status); err != nil {
 		return nil, err
 	}
 	if status.Leader == nil {
-		return nil, &exitError{exitUnavailable, "the cluster has no leader", "see which nodes are missing: onced node ls"}
+		return nil, &ExitError{ExitUnavailable, "the cluster has no leader", "see which nodes are missing: onced node ls"}
 	}
-	if client.out.json {
-		return &status, a.printJSON(map[string]any{"leader": *status.Leader, "term": status.Term})
+	if client.Out.JSON {
+		return &status, a.PrintJSON(map[string]any{"leader": *status.Leader, "term": status.Term})
 	}
-	_, err = fmt.Fprintln(a.stdout, *status.Leader)
+	_, err = fmt.Fprintln(a.Stdout, *status.Leader)
 	return &status, err
 }
 
@@ -65,8 +65,8 @@ func leaderWillHandOver(s *idem.ClusterStatus) bool {
 		slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.Voter && !n.AvoidsLeading })
 }
 
-func (a *app) leaderMoveCommand() *cobra.Command {
-	var client apiClient
+func (a *App) leaderMoveCommand() *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:     "move [NODE]",
 		Short:   "Transfer leadership to NODE, or to the best candidate",
@@ -77,25 +77,25 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 			if len(args) > 0 {
 				to = args[0]
 			}
-			body, err := marshalBody(map[string]string{"to": to})
+			body, err := MarshalBody(map[string]string{"to": to})
 			if err != nil {
 				return err
 			}
 
 			// One node only: a move that has failed would fail again, and writes wait during each.
-			knowsLeader, _, err := a.findNodeThatKnowsLeader(cmd.Context(), &client)
+			knowsLeader, _, err := a.FindNodeThatKnowsLeader(cmd.Context(), &client)
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "leader"}, client.out)
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "leader"}, client.Out)
 			}
 			singleNode := *knowsLeader
-			singleNode.endpointList, _, _ = strings.Cut(knowsLeader.endpointList, ",")
-			if _, err := singleNode.do(cmd.Context(), a, "POST", "/v1/cluster/leader", body, 0); err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "leader move"}, client.out)
+			singleNode.EndpointList, _, _ = strings.Cut(knowsLeader.EndpointList, ",")
+			if _, err := singleNode.Do(cmd.Context(), a, "POST", "/v1/cluster/leader", body, 0); err != nil {
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "leader move"}, client.Out)
 			}
 
 			status, err := a.showLeader(cmd, knowsLeader)
 			if err == nil && leaderWillHandOver(status) {
-				fmt.Fprintf(a.stderr, "%s has the setting avoid-leading, so leadership will return to a voter without it, "+
+				fmt.Fprintf(a.Stderr, "%s has the setting avoid-leading, so leadership will return to a voter without it, "+
 					"unless %[1]s restarts without the setting. That takes a minute, or up to ten if each such voter has just led.\n", *status.Leader)
 			}
 			return err
@@ -103,6 +103,6 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 	}
 
 	cmd.Flags().SortFlags = false
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }

@@ -22,9 +22,9 @@ func TestFailedLeaderMoveIsNotRetriedAtTheNextNode(t *testing.T) {
 		io.WriteString(w, `{"code":"idempotency_unavailable","applied":"no","detail":"leadership stays with n1: n3 does not respond"}`)
 	}))
 	defer node.Close()
-	dead := deadEndpoint(t)
-	got := program.run(t, nil, "", "leader", "move", "n3", "--endpoints", dead+","+node.URL+","+node.URL)
-	if got.code != exitUnavailable || moves.Load() != 1 || !strings.Contains(got.stderr, "n3 does not respond") {
+	dead := DeadEndpoint(t)
+	got := program.Run(t, nil, "", "leader", "move", "n3", "--endpoints", dead+","+node.URL+","+node.URL)
+	if got.Code != ExitUnavailable || moves.Load() != 1 || !strings.Contains(got.Stderr, "n3 does not respond") {
 		t.Errorf("a failing leader move was sent %d times: %+v, want once, with exit code 3 and the node's reason",
 			moves.Load(), got)
 	}
@@ -46,9 +46,9 @@ func TestLeaderMoveSaysWhetherLeadershipWillReturn(t *testing.T) {
 			io.WriteString(w, `{"leader":"n3","quorum":{"voters":2,"reachable":2,"needed":2},"nodes":[`+
 				`{"id":"n1","voter":true`+tt.n1+`},{"id":"n2"},{"id":"n3","voter":true`+tt.n3+`}]}`)
 		}))
-		got := program.run(t, nil, "", "leader", "move", "n3", "--endpoints", node.URL)
+		got := program.Run(t, nil, "", "leader", "move", "n3", "--endpoints", node.URL)
 		node.Close()
-		if got.code != 0 || got.stdout != "n3\n" || strings.Contains(got.stderr, "unless n3 restarts without the setting") != tt.returns {
+		if got.Code != 0 || got.Stdout != "n3\n" || strings.Contains(got.Stderr, "unless n3 restarts without the setting") != tt.returns {
 			t.Errorf("%s: %+v, want success, n3, and a note that leadership returns: %t", name, got, tt.returns)
 		}
 	}

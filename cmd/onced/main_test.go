@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-var program = testProgram(rootCommand)
+var program = Program(rootCommand)
 
 func TestMain(m *testing.M) {
 	nodetest.CollectGarbageLessOften()

@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func (a *app) nodeCommand() *cobra.Command {
+func (a *App) nodeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "List, add, drain and remove nodes, also to replace one",
@@ -25,14 +25,14 @@ func (a *app) nodeCommand() *cobra.Command {
 To replace a node, add the new one and remove the old one, in either order.`,
 		Example: "  onced node ls\n  onced node add n4=10.0.0.4\n  onced node remove n3",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    showHelpOrRejectSubcommand,
+		RunE:    ShowHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(a.nodeLsCommand(), a.nodeAddCommand(), a.nodeRemoveCommand(), a.nodeDrainCommand(), a.nodeReaddressCommand())
 	return cmd
 }
 
-func (a *app) nodeLsCommand() *cobra.Command {
-	var client apiClient
+func (a *App) nodeLsCommand() *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
@@ -42,16 +42,16 @@ func (a *app) nodeLsCommand() *cobra.Command {
   onced node ls -o json | jq -r .leader`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
+			r, err := client.Do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "ls"}, client.out)
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "ls"}, client.Out)
 			}
-			if client.out.json {
-				return a.printRawResponse(r)
+			if client.Out.JSON {
+				return a.PrintRawResponse(r)
 			}
 
 			var status idem.ClusterStatus
-			if err := unmarshalResponse(r, &status); err != nil {
+			if err := UnmarshalResponse(r, &status); err != nil {
 				return err
 			}
 			a.printNodes(status)
@@ -60,11 +60,11 @@ func (a *app) nodeLsCommand() *cobra.Command {
 	}
 
 	cmd.Flags().SortFlags = false
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) printNodes(s idem.ClusterStatus) {
+func (a *App) printNodes(s idem.ClusterStatus) {
 	var notes []string
 	lines := []string{"NODE\tROLE\tHTTP\tPEERS\tAPPLIED\tLAG\tCONTACT\tVERSION"}
 	for _, n := range s.Nodes {
@@ -79,35 +79,35 @@ func (a *app) printNodes(s idem.ClusterStatus) {
 			notes = append(notes, n.WhyNotCounted())
 		}
 		lines = append(lines, strings.Join([]string{
-			n.ID, role, orDash(n.HTTPAddress), orDash(n.PeerAddress), fmt.Sprint(n.AppliedIndex),
-			formatNumberIfKnown(n.Lag, ""), formatNumberIfKnown(n.LastContactMs, " ms"), orDash(n.Version),
+			n.ID, role, OrDash(n.HTTPAddress), OrDash(n.PeerAddress), fmt.Sprint(n.AppliedIndex),
+			FormatNumberIfKnown(n.Lag, ""), FormatNumberIfKnown(n.LastContactMs, " ms"), OrDash(n.Version),
 		}, "\t"))
 	}
-	printTable(a.stdout, lines...)
+	PrintTable(a.Stdout, lines...)
 
 	switch q := s.Quorum; {
 	case s.Leader == nil:
-		fmt.Fprintf(a.stdout, "\nno leader: %d of %d votes reachable, %d needed; writes get 503\n",
+		fmt.Fprintf(a.Stdout, "\nno leader: %d of %d votes reachable, %d needed; writes get 503\n",
 			q.Reachable, q.Voters, q.Needed)
 	case s.WritesStalled != "":
-		fmt.Fprintf(a.stdout, "\nleader %s, term %d; %d of %d votes reachable, but %s\n",
+		fmt.Fprintf(a.Stdout, "\nleader %s, term %d; %d of %d votes reachable, but %s\n",
 			*s.Leader, s.Term, q.Reachable, q.Voters, s.WritesStalled)
 	default:
-		fmt.Fprintf(a.stdout, "\nleader %s, term %d; %d of %d votes reachable, can lose %d more\n",
+		fmt.Fprintf(a.Stdout, "\nleader %s, term %d; %d of %d votes reachable, can lose %d more\n",
 			*s.Leader, s.Term, q.Reachable, q.Voters, q.CanLose)
 	}
 
 	for _, note := range notes {
-		fmt.Fprintln(a.stdout, note)
+		fmt.Fprintln(a.Stdout, note)
 	}
 	if s.Upgrade.Detail != "" {
-		fmt.Fprintln(a.stdout, upgradeStatusLine(s.Upgrade))
+		fmt.Fprintln(a.Stdout, upgradeStatusLine(s.Upgrade))
 	}
 }
 
-func (a *app) nodeAddCommand() *cobra.Command {
+func (a *App) nodeAddCommand() *cobra.Command {
 	var (
-		client  apiClient
+		client  APIClient
 		dir, ca string
 		learner bool
 		hosts   []string
@@ -130,7 +130,7 @@ can be reused once its node is removed.`,
   onced node add paris=10.8.0.1 --learner`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usageErrorf("a node's name and host are required, for example: onced node add n4=10.0.0.4")
+				return UsageErrorf("a node's name and host are required, for example: onced node add n4=10.0.0.4")
 			}
 			return nil
 		},
@@ -151,22 +151,22 @@ can be reused once its node is removed.`,
 	cmd.Flags().StringVar(&ca, "ca", "",
 		"directory with ca.crt and ca.key, if onced signs the certificates (default: ca in --dir)")
 	cmd.Flags().BoolVar(&learner, "learner", false, "add a non-voting replica")
-	cmd.Flags().StringSliceVar(&hosts, "host", nil, hostUsage)
-	client.addFlags(cmd)
+	cmd.Flags().StringSliceVar(&hosts, "host", nil, HostUsage)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // addNode tells the cluster to expect a new node, and makes the node's folder.
-func (a *app) addNode(
-	cmd *cobra.Command, client *apiClient, f clusterdir.Folder, ca string, addr clusterdir.NodeAddress, learner bool,
+func (a *App) addNode(
+	cmd *cobra.Command, client *APIClient, f clusterdir.Folder, ca string, addr clusterdir.NodeAddress, learner bool,
 	hosts []string,
 ) error {
-	r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
+	r, err := client.Do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
 	if err != nil {
-		return a.explainCallError(err, errorHintSubject{verb: "node add"}, client.out)
+		return a.ExplainCallError(err, ErrorHintSubject{Verb: "node add"}, client.Out)
 	}
 	var status idem.ClusterStatus
-	if err := unmarshalResponse(r, &status); err != nil {
+	if err := UnmarshalResponse(r, &status); err != nil {
 		return err
 	}
 
@@ -178,7 +178,7 @@ func (a *app) addNode(
 	}
 
 	token := httpapi.NewJoinToken()
-	caller, err := client.newCaller(a)
+	caller, err := client.NewCaller(a)
 	if err != nil {
 		return err
 	}
@@ -189,22 +189,22 @@ func (a *app) addNode(
 		if certificate, err = a.chooseCertificateIssuer(&join, presented, f, ca, addr); err != nil {
 			return err
 		}
-	} else if client.token != "" { // callers need credentials, as at the other nodes
-		join.AdminHash = hashSecretHex(client.token)
+	} else if client.Token != "" { // callers need credentials, as at the other nodes
+		join.AdminHash = HashSecretHex(client.Token)
 	}
 
-	body, err := marshalBody(map[string]any{
+	body, err := MarshalBody(map[string]any{
 		"id":          addr.ID,
 		"peerAddress": addr.At(addr.Peer),
 		"learner":     learner,
-		"tokenHash":   hashSecretHex(token),
+		"tokenHash":   HashSecretHex(token),
 	})
 	if err != nil {
 		return err
 	}
 	former, err := f.AddNode(addr, join, func() (err error) {
-		if r, err = client.do(cmd.Context(), a, "POST", "/v1/cluster/nodes", body, 0); err != nil {
-			return a.explainCallError(err, errorHintSubject{verb: "node add"}, client.out)
+		if r, err = client.Do(cmd.Context(), a, "POST", "/v1/cluster/nodes", body, 0); err != nil {
+			return a.ExplainCallError(err, ErrorHintSubject{Verb: "node add"}, client.Out)
 		}
 		return nil
 	})
@@ -213,11 +213,11 @@ func (a *app) addNode(
 	}
 	a.warnOfMissingEncryptionKeys(f, addr, status.Encryption)
 
-	if client.out.json {
+	if client.Out.JSON {
 		if join.Roots != nil {
-			fmt.Fprintf(a.stderr, "made %s\n%s", filepath.Join(string(f), addr.ID), certificate)
+			fmt.Fprintf(a.Stderr, "made %s\n%s", filepath.Join(string(f), addr.ID), certificate)
 		}
-		return a.printRawResponse(r)
+		return a.PrintRawResponse(r)
 	}
 
 	if former != "" {
@@ -229,7 +229,7 @@ func (a *app) addNode(
 		next = fmt.Sprintf("apply its Secret: onced init --secrets --dir %s | kubectl apply -f -"+
 			"\n  within an hour, start the pod %s, or delete it if it exists", f.ShellPath(), addr.ID)
 	}
-	_, err = fmt.Fprintf(a.stdout, "made %s%s\n%s  %s\n  then watch it join: onced node ls\n",
+	_, err = fmt.Fprintf(a.Stdout, "made %s%s\n%s  %s\n  then watch it join: onced node ls\n",
 		filepath.Join(string(f), addr.ID), former, certificate, next)
 	return err
 }
@@ -239,8 +239,8 @@ const nodeRemovalTimeout = 30 * time.Second
 
 func nodeAPIPath(id string) string { return "/v1/cluster/nodes/" + url.PathEscape(id) }
 
-func (a *app) nodeRemoveCommand() *cobra.Command {
-	var client apiClient
+func (a *App) nodeRemoveCommand() *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:     "remove NODE",
 		Aliases: []string{"rm"},
@@ -254,50 +254,50 @@ machine. If somebody else may have the key, replace the CA (docs/security/access
 
 To replace the node, also run onced node add. It may reuse the id.`,
 		Example: "  onced node remove n3",
-		Args:    requireOneNodeArg,
+		Args:    RequireOneNodeArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := client.do(cmd.Context(), a, "DELETE", nodeAPIPath(args[0]), nil, 0); err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "node remove"}, client.out)
+			if _, err := client.Do(cmd.Context(), a, "DELETE", nodeAPIPath(args[0]), nil, 0); err != nil {
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "node remove"}, client.Out)
 			}
 			status, err := a.awaitNodeRemoval(cmd.Context(), &client, args[0])
 			if err != nil {
 				return err
 			}
 
-			if client.out.json {
-				return a.printJSON(status)
+			if client.Out.JSON {
+				return a.PrintJSON(status)
 			}
 			votes := " votes"
 			if status.Quorum.Voters == 1 {
 				votes = " vote"
 			}
-			_, err = fmt.Fprintf(a.stdout, "%s is out; %d%s, can lose %d\n",
+			_, err = fmt.Fprintf(a.Stdout, "%s is out; %d%s, can lose %d\n",
 				args[0], status.Quorum.Voters, votes, status.Quorum.CanLose)
 			return err
 		},
 	}
 
 	cmd.Flags().SortFlags = false
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // awaitNodeRemoval waits until the node has left the cluster, and returns the cluster's state.
-func (a *app) awaitNodeRemoval(ctx context.Context, client *apiClient, id string) (status idem.ClusterStatus, err error) {
+func (a *App) awaitNodeRemoval(ctx context.Context, client *APIClient, id string) (status idem.ClusterStatus, err error) {
 	for began := time.Now(); ; {
-		r, err := client.do(ctx, a, "GET", "/v1/cluster", nil, 0)
+		r, err := client.Do(ctx, a, "GET", "/v1/cluster", nil, 0)
 		if err != nil {
-			return status, a.explainCallError(err, errorHintSubject{verb: "node remove"}, client.out)
+			return status, a.ExplainCallError(err, ErrorHintSubject{Verb: "node remove"}, client.Out)
 		}
 		status = idem.ClusterStatus{}
-		if err := unmarshalResponse(r, &status); err != nil {
+		if err := UnmarshalResponse(r, &status); err != nil {
 			return status, err
 		}
 		if status.Leader != nil && !slices.ContainsFunc(status.Nodes, func(n idem.NodeStatus) bool { return n.ID == id }) {
 			return status, nil
 		}
 		if time.Since(began) > nodeRemovalTimeout {
-			return status, &exitError{exitUnavailable, id + " is not removed yet: the leader keeps trying", "see: onced node ls"}
+			return status, &ExitError{ExitUnavailable, id + " is not removed yet: the leader keeps trying", "see: onced node ls"}
 		}
 		select {
 		case <-time.After(100 * time.Millisecond):
@@ -307,9 +307,9 @@ func (a *app) awaitNodeRemoval(ctx context.Context, client *apiClient, id string
 	}
 }
 
-func (a *app) nodeDrainCommand() *cobra.Command {
+func (a *App) nodeDrainCommand() *cobra.Command {
 	var (
-		client apiClient
+		client APIClient
 		undo   bool
 	)
 	cmd := &cobra.Command{
@@ -320,30 +320,30 @@ its /readyz returns 503, so that load balancers send traffic elsewhere. It stays
 drained across restarts, until --undo. The command fails if writes would stop without
 the node.`,
 		Example: "  onced node drain n2\n  onced node drain n2 --undo",
-		Args:    requireOneNodeArg,
+		Args:    RequireOneNodeArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			body, err := marshalBody(map[string]bool{"undo": undo})
+			body, err := MarshalBody(map[string]bool{"undo": undo})
 			if err != nil {
 				return err
 			}
-			if _, err := client.do(cmd.Context(), a, "POST", nodeAPIPath(args[0])+"/drain", body, 0); err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "node drain"}, client.out)
+			if _, err := client.Do(cmd.Context(), a, "POST", nodeAPIPath(args[0])+"/drain", body, 0); err != nil {
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "node drain"}, client.Out)
 			}
 
-			if client.out.json {
+			if client.Out.JSON {
 				return nil
 			}
 			message := " is drained; undo with: onced node drain " + args[0] + " --undo"
 			if undo {
 				message = " takes part again"
 			}
-			_, err = fmt.Fprintln(a.stdout, args[0]+message)
+			_, err = fmt.Fprintln(a.Stdout, args[0]+message)
 			return err
 		},
 	}
 
 	cmd.Flags().SortFlags = false
 	cmd.Flags().BoolVar(&undo, "undo", false, "return the node to service")
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }

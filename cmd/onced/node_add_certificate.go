@@ -77,7 +77,7 @@ func fetchNodeCertificateChain(ctx context.Context, transport http.RoundTripper,
 // chooseCertificateIssuer completes join for a cluster with TLS, and returns what to tell the operator
 // about the certificate. onced signs only with the authority that has signed the running
 // nodes. ca is the value of --ca.
-func (a *app) chooseCertificateIssuer(
+func (a *App) chooseCertificateIssuer(
 	join *clusterdir.Join, shown clusterdir.PresentedChains, f clusterdir.Folder, ca string,
 	addr clusterdir.NodeAddress,
 ) (note string, err error) {
@@ -87,8 +87,8 @@ func (a *app) chooseCertificateIssuer(
 	case unfit != nil && ca != "":
 		return "", unfit
 	case unfit != nil && len(shown) == 0:
-		return "", &exitError{
-			exitUnavailable, "no node has shown its certificate, so it is not known which one " + addr.ID + " needs",
+		return "", &ExitError{
+			ExitUnavailable, "no node has shown its certificate, so it is not known which one " + addr.ID + " needs",
 			"name a node in --endpoints, and not a proxy that ends TLS",
 		}
 	case unfit != nil:
@@ -96,7 +96,7 @@ func (a *app) chooseCertificateIssuer(
 		hosts := slices.Concat([]string{addr.Host}, join.Hosts, shown.SharedHosts(join.Members))
 		return describeCertificateToIssue(shown, f, addr, hosts, unfit), nil
 	case len(shown) == 0:
-		fmt.Fprintf(a.stderr, "warning: no node has shown its certificate, as behind a proxy that ends TLS: "+
+		fmt.Fprintf(a.Stderr, "warning: no node has shown its certificate, as behind a proxy that ends TLS: "+
 			"%s joins only if the cluster still trusts %s\n", addr.ID, dir)
 	}
 

@@ -12,7 +12,7 @@ import (
 )
 
 // warnOfMissingEncryptionKeys warns if the folder of a new node lacks a key that the cluster needs.
-func (a *app) warnOfMissingEncryptionKeys(f clusterdir.Folder, p clusterdir.NodeAddress, e *idem.Encryption) {
+func (a *App) warnOfMissingEncryptionKeys(f clusterdir.Folder, p clusterdir.NodeAddress, e *idem.Encryption) {
 	if e == nil || p.IsPod() {
 		return
 	}
@@ -27,7 +27,7 @@ func (a *app) warnOfMissingEncryptionKeys(f clusterdir.Folder, p clusterdir.Node
 		return slices.ContainsFunc(keys, func(k encryption.Key) bool { return k.ID().String() == id })
 	})
 	if len(missing) > 0 {
-		fmt.Fprintf(a.stderr, "warning: the folder of %s lacks encryption keys that the cluster needs (%s): "+
+		fmt.Fprintf(a.Stderr, "warning: the folder of %s lacks encryption keys that the cluster needs (%s): "+
 			"give it the key file of another node, and the setting encryption-key-file\n",
 			p.ID, strings.Join(missing, ", "))
 	}

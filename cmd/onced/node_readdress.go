@@ -14,7 +14,7 @@ import (
 // errReaddressNotApplied stops a readdressing that is not confirmed, or that would change nothing.
 var errReaddressNotApplied = errors.New("only shown")
 
-func (a *app) nodeReaddressCommand() *cobra.Command {
+func (a *App) nodeReaddressCommand() *cobra.Command {
 	var (
 		configFile string
 		notACopy   bool
@@ -34,7 +34,7 @@ See docs/run/nodes.md#nodes-have-new-addresses.`,
 			"  onced node readdress --config /etc/onced/onced.toml --not-a-copy",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			values, err := a.loadServerSettings(cmd, configFile)
+			values, err := a.LoadNode(cmd, configFile)
 			if err != nil {
 				return err
 			}
@@ -46,18 +46,18 @@ See docs/run/nodes.md#nodes-have-new-addresses.`,
 		},
 	}
 
-	addSettingFlags(cmd, serverSettings)
-	for _, s := range serverSettings {
-		cmd.Flags().Lookup(s.name).Hidden = s.name != "data-dir" && s.name != "cluster"
+	AddFlags(cmd, Settings)
+	for _, s := range Settings {
+		cmd.Flags().Lookup(s.Name).Hidden = s.Name != "data-dir" && s.Name != "cluster"
 	}
-	addConfigFlag(cmd, &configFile)
+	AddConfigFlag(cmd, &configFile)
 	cmd.Flags().BoolVar(&notACopy, "not-a-copy", false,
 		"confirm that these are the cluster's only disks in use: no node ever runs again at a former address")
 	return cmd
 }
 
-func (a *app) readdressNode(cmd *cobra.Command, c server.Config, configFile string, confirmed bool) error {
-	warn := func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
+func (a *App) readdressNode(cmd *cobra.Command, c server.Config, configFile string, confirmed bool) error {
+	warn := func(s string) { fmt.Fprintln(a.Stderr, "warning:", s) }
 	same := false
 	err := cluster.Readdress(c.DataDir, c.Members, func(own cluster.Standing, next []cluster.Member) error {
 		if err := c.CheckMove(cmd.Context(), own, next, warn); err != nil {
@@ -71,7 +71,7 @@ func (a *app) readdressNode(cmd *cobra.Command, c server.Config, configFile stri
 		for i, m := range own.Members {
 			lines = append(lines, m.ID+"\t"+m.Address+"\t"+next[i].Address)
 		}
-		if err := printTable(a.stdout, lines...); err != nil {
+		if err := PrintTable(a.Stdout, lines...); err != nil {
 			return err
 		}
 
@@ -84,15 +84,15 @@ func (a *app) readdressNode(cmd *cobra.Command, c server.Config, configFile stri
 
 	switch {
 	case err == nil:
-		_, err = fmt.Fprintf(a.stdout, "\n%s has the new addresses. Start it: %s\n",
-			c.NodeID, a.nodeStartCommandLine(cmd, configFile))
+		_, err = fmt.Fprintf(a.Stdout, "\n%s has the new addresses. Start it: %s\n",
+			c.NodeID, a.NodeStartCommandLine(cmd, configFile))
 	case !errors.Is(err, errReaddressNotApplied):
-		err = restoreOrRecoverRefusedError(err)
+		err = RestoreOrRecoverRefusedError(err)
 	case same:
-		_, err = fmt.Fprintf(a.stdout, "\nNothing was changed: %s has the addresses of its cluster list already. "+
+		_, err = fmt.Fprintf(a.Stdout, "\nNothing was changed: %s has the addresses of its cluster list already. "+
 			"If they are the former ones, edit the list first.\n", c.NodeID)
 	default:
-		_, err = fmt.Fprint(a.stdout, `
+		_, err = fmt.Fprint(a.Stdout, `
 Nothing was changed.
 DANGER: if these disks are copies, and the original nodes ever run again, both clusters grant the same keys.
 If the nodes have moved, repeat this command with --not-a-copy.

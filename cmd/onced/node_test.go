@@ -11,7 +11,7 @@ import (
 func TestNodeListNamesAMissingEncryptionKeyOrANearlyFullDisk(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	a := &app{stdout: &out}
+	a := &App{Stdout: &out}
 	a.printNodes(idem.ClusterStatus{Leader: new("n1"), Nodes: []idem.NodeStatus{
 		{ID: "n1", Role: "leader", Voter: true},
 		{ID: "n2", Role: "follower", Voter: true, LacksEncryptionKey: true},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,12 +26,12 @@ const (
 
 // keyForgetter is one run of onced ns forget.
 type keyForgetter struct {
-	*app
-	client      apiClient
+	*App
+	client      APIClient
 	namespace   string
 	before, key string
-	sent        sentKeyFlags
-	why         reasonAndActor
+	sent        SentKeyFlags
+	why         ReasonAndActor
 	yes, dryRun bool
 
 	reached bool // a step has succeeded, so a failure may pass
@@ -42,7 +43,7 @@ type forgetRequest struct {
 	Cursor string `json:"cursor,omitzero"`
 	Limit  int    `json:"limit,omitzero"`
 	DryRun bool   `json:"dryRun,omitzero"`
-	reasonAndActor
+	ReasonAndActor
 }
 
 // forgetReport is the output of -o json.
@@ -56,8 +57,8 @@ type forgetReport struct {
 	DryRun    bool   `json:"dryRun,omitzero"`
 }
 
-func (a *app) nsForgetCommand() *cobra.Command {
-	f := &keyForgetter{app: a}
+func (a *App) nsForgetCommand() *cobra.Command {
+	f := &keyForgetter{App: a}
 	cmd := &cobra.Command{
 		Use:   "forget NAME --before DATE | --key KEY",
 		Short: "Remove kept keys to free their space; each can then run again",
@@ -87,12 +88,12 @@ See docs/keys/lifetime.md#forget-keys.`,
 	flags.StringVar(&f.before, "before", "",
 		"forget the keys settled before this `DATE`: a day in UTC such as 2026-01-01, a time with its zone, or an age such as 400d")
 	flags.StringVar(&f.key, "key", "", "forget only this key")
-	f.sent.addFlags(cmd, "the key as a client sent it to a gateway, instead of --key")
+	f.sent.AddFlags(cmd, "the key as a client sent it to a gateway, instead of --key")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only count the keys")
 	flags.BoolVar(&f.yes, "yes", false, "confirm without a question")
 	flags.StringVar(&f.why.Reason, "reason", "onced ns forget", "reason, for the audit trail")
-	addActorFlag(cmd, &f.why.Actor)
-	f.client.addFlags(cmd)
+	AddActorFlag(cmd, &f.why.Actor)
+	f.client.AddFlags(cmd)
 	return cmd
 }
 
@@ -100,7 +101,7 @@ var ageInMinutes = regexp.MustCompile(`^[0-9.]+m$`)
 
 // resolveSelection checks the flags, and leaves either a time in before or a stored key in key.
 func (f *keyForgetter) resolveSelection(cmd *cobra.Command) (err error) {
-	if err := f.sent.validate(cmd); err != nil {
+	if err := f.sent.Validate(cmd); err != nil {
 		return err
 	}
 	given := 0
@@ -112,20 +113,20 @@ func (f *keyForgetter) resolveSelection(cmd *cobra.Command) (err error) {
 
 	switch {
 	case given != 1:
-		return usageErrorf("give one of --before DATE, --key KEY and --sent KEY")
+		return UsageErrorf("give one of --before DATE, --key KEY and --sent KEY")
 	case f.sent.Sent != "":
-		lookup := newStrongKeyFinder(f.app, &f.client)
-		if f.key, err = lookup.storedKeyForWrite(cmd.Context(), f.namespace, f.sent.Key, false); err != nil {
+		lookup := NewStrongKeyFinder(f.App, &f.client)
+		if f.key, err = lookup.StoredKeyForWrite(cmd.Context(), f.namespace, f.sent.Key, false); err != nil {
 			return f.explain(err)
 		}
 	case cmd.Flags().Changed("key"):
 		if bad := idem.CheckKey(f.key); bad != nil {
-			return &exitError{exitUsage, "--key: " + bad.Detail, sentKeyToForgetHint}
+			return &ExitError{ExitUsage, "--key: " + bad.Detail, sentKeyToForgetHint}
 		}
 	case ageInMinutes.MatchString(f.before):
-		return usageErrorf("--before %s: m means minutes, not months; give the age in days, such as 180d", f.before)
+		return UsageErrorf("--before %s: m means minutes, not months; give the age in days, such as 180d", f.before)
 	default:
-		before, err := parsePastTime("--before", f.before, wallClock()())
+		before, err := ParsePastTime("--before", f.before, WallClock()())
 		f.before = before.UTC().Truncate(time.Microsecond).Format(time.RFC3339Nano)
 		return err
 	}
@@ -143,32 +144,32 @@ func (f *keyForgetter) run(ctx context.Context) error {
 	f.describeSelection(&report)
 
 	if report.Keys > 0 && !f.dryRun {
-		if !f.yes && !f.askForYes("Type yes to forget "+pluralize(report.Keys, "key", "keys")+": ") {
-			return &exitError{exitUsage, "nothing was forgotten: it was not confirmed", "to confirm it without a question, add --yes"}
+		if !f.yes && !f.askForYes("Type yes to forget "+Pluralize(report.Keys, "key", "keys")+": ") {
+			return &ExitError{ExitUsage, "nothing was forgotten: it was not confirmed", "to confirm it without a question, add --yes"}
 		}
 		if err := f.removeKeys(ctx, before, &report); err != nil {
-			fmt.Fprintf(f.stderr, "stopped after %s of %s\n", formatThousands(int64(report.Removed)), pluralize(report.Keys, "key", "keys"))
+			fmt.Fprintf(f.Stderr, "stopped after %s of %s\n", FormatThousands(int64(report.Removed)), Pluralize(report.Keys, "key", "keys"))
 			return f.explain(err)
 		}
 		if missing := report.Keys - report.Removed; missing > 0 {
-			fmt.Fprintf(f.stderr, "The count below lacks %s. A step whose response was lost, as in an election, removes keys without counting them.\n"+
-				"To see whether any are left, repeat the command with --dry-run.\n", pluralize(missing, "key", "keys"))
+			fmt.Fprintf(f.Stderr, "The count below lacks %s. A step whose response was lost, as in an election, removes keys without counting them.\n"+
+				"To see whether any are left, repeat the command with --dry-run.\n", Pluralize(missing, "key", "keys"))
 		}
 	}
 
 	switch {
-	case f.client.out.json:
-		return f.printJSON(report)
+	case f.client.Out.JSON:
+		return f.PrintJSON(report)
 	case f.dryRun:
-		return printTable(f.stdout, "would forget\t"+pluralize(report.Keys, "key", "keys"))
+		return PrintTable(f.Stdout, "would forget\t"+Pluralize(report.Keys, "key", "keys"))
 	}
-	return printTable(f.stdout, "forgotten\t"+pluralize(report.Removed, "key", "keys"))
+	return PrintTable(f.Stdout, "forgotten\t"+Pluralize(report.Removed, "key", "keys"))
 }
 
 // countKeys fills in the counts of report. It returns the time with which to remove those keys, which
 // is earlier than --before if other keys could otherwise come to match while the command runs.
 func (f *keyForgetter) countKeys(ctx context.Context, report *forgetReport) (before string, err error) {
-	show := f.newThrottledProgressPrinter()
+	show := f.NewThrottledProgressPrinter()
 	request := forgetRequest{Before: f.before, Key: f.key, DryRun: true}
 	var narrowest time.Time
 	for {
@@ -183,10 +184,10 @@ func (f *keyForgetter) countKeys(ctx context.Context, report *forgetReport) (bef
 		if request.Cursor = step.NextCursor; request.Cursor == "" {
 			break
 		}
-		show(func() string { return "counting: " + pluralize(report.Keys, "key", "keys") + " so far" })
+		show(func() string { return "counting: " + Pluralize(report.Keys, "key", "keys") + " so far" })
 	}
 
-	if at, _ := time.Parse(time.RFC3339, f.before); report.Retained == 0 && at.Before(wallClock()()) {
+	if at, _ := time.Parse(time.RFC3339, f.before); report.Retained == 0 && at.Before(WallClock()()) {
 		return f.before, nil
 	}
 	return before, nil
@@ -195,27 +196,27 @@ func (f *keyForgetter) countKeys(ctx context.Context, report *forgetReport) (bef
 func (f *keyForgetter) describeSelection(report *forgetReport) {
 	switch {
 	case f.key != "" && report.Keys == 0 && f.sent.Sent == "":
-		fmt.Fprintf(f.stderr, "%s has no key %s; %s\n", f.namespace, f.key, sentKeyToForgetHint)
+		fmt.Fprintf(f.Stderr, "%s has no key %s; %s\n", f.namespace, f.key, sentKeyToForgetHint)
 	case f.key != "" && report.Keys == 0:
-		fmt.Fprintf(f.stderr, "%s has no key that was sent as %s\n", f.namespace, quote(f.sent.Sent))
+		fmt.Fprintf(f.Stderr, "%s has no key that was sent as %s\n", f.namespace, strconv.Quote(f.sent.Sent))
 	case f.key != "":
-		fmt.Fprintf(f.stderr, "1 key of %s would be forgotten: %s\nThe key could RUN AGAIN if it is sent again.\n", f.namespace, f.key)
+		fmt.Fprintf(f.Stderr, "1 key of %s would be forgotten: %s\nThe key could RUN AGAIN if it is sent again.\n", f.namespace, f.key)
 	default:
-		fmt.Fprintf(f.stderr, "%s of %s, settled before %s, would be forgotten.\n",
-			pluralize(report.Keys, "key", "keys"), f.namespace, f.before)
+		fmt.Fprintf(f.Stderr, "%s of %s, settled before %s, would be forgotten.\n",
+			Pluralize(report.Keys, "key", "keys"), f.namespace, f.before)
 		if report.Retained > 0 {
-			fmt.Fprintf(f.stderr, "%s, because the ttl and retention have not ended.\n",
-				pluralize(report.Retained, "other key from before then stays", "other keys from before then stay"))
+			fmt.Fprintf(f.Stderr, "%s, because the ttl and retention have not ended.\n",
+				Pluralize(report.Retained, "other key from before then stays", "other keys from before then stay"))
 		}
 		if report.Keys > 0 {
-			fmt.Fprintln(f.stderr, "Each forgotten key could RUN AGAIN if it is sent again.")
+			fmt.Fprintln(f.Stderr, "Each forgotten key could RUN AGAIN if it is sent again.")
 		}
 	}
 }
 
 // removeKeys takes steps until it has removed as many keys as were counted, or has seen all.
 func (f *keyForgetter) removeKeys(ctx context.Context, before string, report *forgetReport) error {
-	show := f.newThrottledProgressPrinter()
+	show := f.NewThrottledProgressPrinter()
 	request := forgetRequest{Before: before, Key: f.key}
 	for report.Removed < report.Keys {
 		if f.key == "" {
@@ -230,7 +231,7 @@ func (f *keyForgetter) removeKeys(ctx context.Context, before string, report *fo
 			break
 		}
 		show(func() string {
-			return "forgetting: " + formatThousands(int64(report.Removed)) + " of " + pluralize(report.Keys, "key", "keys")
+			return "forgetting: " + FormatThousands(int64(report.Removed)) + " of " + Pluralize(report.Keys, "key", "keys")
 		})
 	}
 	return nil
@@ -238,18 +239,18 @@ func (f *keyForgetter) removeKeys(ctx context.Context, before string, report *fo
 
 // takeStep sends one call. It may repeat the call, because a step finds nothing where it has been before.
 func (f *keyForgetter) takeStep(ctx context.Context, request forgetRequest) (step httpapi.ForgetStep, err error) {
-	request.reasonAndActor = f.why
-	body, err := marshalBody(request)
+	request.ReasonAndActor = f.why
+	body, err := MarshalBody(request)
 	if err != nil {
 		return step, err
 	}
 
-	show := f.newThrottledProgressPrinter()
+	show := f.NewThrottledProgressPrinter()
 	for began := time.Now(); ; {
-		r, err := f.client.do(ctx, f.app, "POST", namespaceAPIPath(f.namespace, "forget"), body, 0)
+		r, err := f.client.Do(ctx, f.App, "POST", NamespaceAPIPath(f.namespace, "forget"), body, 0)
 		if err == nil {
 			f.reached = true
-			return step, unmarshalResponse(r, &step)
+			return step, UnmarshalResponse(r, &step)
 		}
 		if !f.reached || !isClusterBusyOrAway(err) || time.Since(began) > forgetRetryFor {
 			return step, err
@@ -273,20 +274,20 @@ func isClusterBusyOrAway(err error) bool {
 
 func (f *keyForgetter) explain(err error) error {
 	if refusal, ok := errors.AsType[*apicall.Refusal](err); ok && refusal.Problem.Code == idem.CodeRouteNotFound {
-		return &exitError{
-			exitCodeForProblem(idem.CodeUpgradeNeeded, refusal.Status), "the node is too old to forget keys",
+		return &ExitError{
+			ExitCodeForProblem(idem.CodeUpgradeNeeded, refusal.Status), "the node is too old to forget keys",
 			"upgrade all nodes, and run: onced upgrade finish",
 		}
 	}
-	return f.explainCallError(err, errorHintSubject{verb: "ns forget", namespace: f.namespace, key: f.key}, f.client.out)
+	return f.ExplainCallError(err, ErrorHintSubject{Verb: "ns forget", Namespace: f.namespace, Key: f.key}, f.client.Out)
 }
 
 // askForYes prints a question, and reports whether the user agrees.
-func (a *app) askForYes(question string) bool {
-	fmt.Fprint(a.stderr, question)
-	line, _ := bufio.NewReader(a.stdin).ReadString('\n')
+func (a *App) askForYes(question string) bool {
+	fmt.Fprint(a.Stderr, question)
+	line, _ := bufio.NewReader(a.Stdin).ReadString('\n')
 	if !strings.HasSuffix(line, "\n") { // the input has ended, so the prompt's line is still open
-		fmt.Fprintln(a.stderr)
+		fmt.Fprintln(a.Stderr)
 	}
 	typed := strings.ToLower(strings.TrimSpace(line))
 	return typed == "yes" || typed == "y"

@@ -36,7 +36,7 @@ func TestForgetRemovesNoMoreThanWasConfirmedAndOutlastsAnElection(t *testing.T) 
 	}))
 	defer node.Close()
 
-	result := program.run(t, nil, "yes\n", "ns", "forget", "shop", "--before", "2026-01-01", "--endpoints", node.URL)
+	result := program.Run(t, nil, "yes\n", "ns", "forget", "shop", "--before", "2026-01-01", "--endpoints", node.URL)
 	close(calls)
 	var got []string
 	for call := range calls {
@@ -46,7 +46,7 @@ func TestForgetRemovesNoMoreThanWasConfirmedAndOutlastsAnElection(t *testing.T) 
 		"true 2026-01-01T00:00:00Z  0", "true 2026-01-01T00:00:00Z order-5 0",
 		"false 2025-06-01T00:00:00.5Z  1000", "false 2025-06-01T00:00:00.5Z order-3 200", "false 2025-06-01T00:00:00.5Z order-3 200",
 	}
-	if !slices.Equal(got, want) || !strings.Contains(result.stdout, "1,200 keys") {
+	if !slices.Equal(got, want) || !strings.Contains(result.Stdout, "1,200 keys") {
 		t.Errorf("calls = %q, want %q and 1,200 keys forgotten; the command gave %+v", got, want, result)
 	}
 }
@@ -69,8 +69,8 @@ func TestForgetExplainsACountBelowTheConfirmedOne(t *testing.T) {
 	}))
 	defer node.Close()
 
-	result := program.run(t, nil, "yes\n", "ns", "forget", "shop", "--key", "order-0001", "--endpoints", node.URL)
-	if !strings.Contains(result.stderr, "lacks 1 key") || !strings.Contains(result.stderr, "--dry-run") {
+	result := program.Run(t, nil, "yes\n", "ns", "forget", "shop", "--key", "order-0001", "--endpoints", node.URL)
+	if !strings.Contains(result.Stderr, "lacks 1 key") || !strings.Contains(result.Stderr, "--dry-run") {
 		t.Errorf("the command gave %+v, want it to explain the missing key", result)
 	}
 }

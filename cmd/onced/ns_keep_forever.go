@@ -15,24 +15,24 @@ import (
 
 // formatRetention says for how long a namespace keeps a verdict after the ttl.
 func formatRetention(p *idem.Policy) string {
-	if policyKeepsKeysForever(p) {
+	if PolicyKeepsKeysForever(p) {
 		return "forever"
 	}
-	return stringOrDash(p.Retention)
+	return StringOrDash(p.Retention)
 }
 
 // warnThatRetentionForgetsNothing is for a change that names a retention, as one that creates a forgetting namespace does.
-func (a *app) warnThatRetentionForgetsNothing(patch *idem.Policy, ns *idem.Namespace) {
-	if patch.Retention != nil && patch.KeepForever == nil && policyKeepsKeysForever(&ns.Policy) {
-		fmt.Fprintf(a.stderr, "warning: %s keeps its keys for ever, also after this retention. "+
+func (a *App) warnThatRetentionForgetsNothing(patch *idem.Policy, ns *idem.Namespace) {
+	if patch.Retention != nil && patch.KeepForever == nil && PolicyKeepsKeysForever(&ns.Policy) {
+		fmt.Fprintf(a.Stderr, "warning: %s keeps its keys for ever, also after this retention. "+
 			"To forget them then, so that they can run again, add --keep-forever=false\n", ns.Name)
 	}
 }
 
 // keepForeverPrompt asks before keepForever makes something permanent that would otherwise end.
 type keepForeverPrompt struct {
-	*app
-	client *apiClient
+	*App
+	client *APIClient
 	ns     *idem.Namespace // before the change; it has only its name if it is new
 	patch  *idem.Policy
 }
@@ -47,15 +47,15 @@ func (p *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	fmt.Fprintf(p.stderr, "If %s keeps its keys for ever:\n- %s\n", p.ns.Name, strings.Join(lines, "\n- "))
+	fmt.Fprintf(p.Stderr, "If %s keeps its keys for ever:\n- %s\n", p.ns.Name, strings.Join(lines, "\n- "))
 	if yes {
 		return nil
 	}
 	if p.askForYes("Only onced ns forget removes a kept key. Type yes to confirm: ") {
 		return nil
 	}
-	return &exitError{
-		exitUsage,
+	return &ExitError{
+		ExitUsage,
 		"nothing has changed: --keep-forever was not confirmed",
 		"to confirm it without a question, add --yes",
 	}
@@ -81,18 +81,18 @@ func (p *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 			return nil, err
 		}
 		lines = append(lines,
-			"Failed keys stay failed, and cannot be used again. There are now "+formatThousands(failed)+examples)
+			"Failed keys stay failed, and cannot be used again. There are now "+FormatThousands(failed)+examples)
 	} else if !counted && truncated {
 		lines = append(lines,
 			"Failed keys stay failed, and cannot be used again. The cluster has too many namespaces to count them.")
 	}
 
 	var formers []string
-	if counts.Bytes+counts.Kept > 0 && p.patch.Caller != nil && formatCallerRule(p.patch.Caller) != formatCallerRule(p.ns.Policy.Caller) {
-		formers = append(formers, formatCallerRule(p.ns.Policy.Caller))
+	if counts.Bytes+counts.Kept > 0 && p.patch.Caller != nil && FormatCallerRule(p.patch.Caller) != FormatCallerRule(p.ns.Policy.Caller) {
+		formers = append(formers, FormatCallerRule(p.ns.Policy.Caller))
 	}
 	for i := range p.ns.FormerCallers {
-		formers = append(formers, formatCallerRule(&p.ns.FormerCallers[i]))
+		formers = append(formers, FormatCallerRule(&p.ns.FormerCallers[i]))
 	}
 	if len(formers) > 0 {
 		lines = append(lines, "These former caller rules last as long as their keys, so gateways must go on applying them: "+
@@ -107,12 +107,12 @@ func (p *keepForeverPrompt) failedKeyExamples(ctx context.Context) (string, erro
 	var keys []string
 	for _, status := range []string{"failed", "expired"} {
 		var page idem.RecordList
-		query := url.Values{"status": {status}, "limit": {strconv.Itoa(maxPageSize)}}
-		if err := p.getJSON(ctx, namespaceAPIPath(p.ns.Name, "records")+"?"+query.Encode(), &page); err != nil {
+		query := url.Values{"status": {status}, "limit": {strconv.Itoa(MaxPageSize)}}
+		if err := p.getJSON(ctx, NamespaceAPIPath(p.ns.Name, "records")+"?"+query.Encode(), &page); err != nil {
 			return "", err
 		}
 		for _, r := range page.Records {
-			if cmp.Or(r.Verdict, r.Status) == "failed" && len(keys) < maxSampleKeys {
+			if cmp.Or(r.Verdict, r.Status) == "failed" && len(keys) < MaxSampleKeys {
 				keys = append(keys, r.Key)
 			}
 		}
@@ -124,9 +124,9 @@ func (p *keepForeverPrompt) failedKeyExamples(ctx context.Context) (string, erro
 }
 
 func (p *keepForeverPrompt) getJSON(ctx context.Context, path string, into any) error {
-	r, err := p.client.do(ctx, p.app, "GET", path, nil, 0)
+	r, err := p.client.Do(ctx, p.App, "GET", path, nil, 0)
 	if err != nil {
-		return p.explainCallError(err, errorHintSubject{verb: "ns set", namespace: p.ns.Name}, p.client.out)
+		return p.ExplainCallError(err, ErrorHintSubject{Verb: "ns set", Namespace: p.ns.Name}, p.client.Out)
 	}
-	return unmarshalResponse(r, into)
+	return UnmarshalResponse(r, into)
 }

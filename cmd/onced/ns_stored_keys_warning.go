@@ -11,40 +11,40 @@ import (
 
 // warnThatStoredKeysKeepTheirPeriods says what a longer period does not do for the stored keys. An operator
 // raises one for fear of late retries.
-func (a *app) warnThatStoredKeysKeepTheirPeriods(ctx context.Context, client *apiClient, before, after *idem.Namespace) {
+func (a *App) warnThatStoredKeysKeepTheirPeriods(ctx context.Context, client *APIClient, before, after *idem.Namespace) {
 	was, now := &before.Policy, &after.Policy
-	longerTTL := parsePolicyPeriod(now.TTL) > parsePolicyPeriod(was.TTL)
-	longerLife := !policyKeepsKeysForever(now) && ttlPlusRetention(now) > ttlPlusRetention(was)
+	longerTTL := ParsePolicyPeriod(now.TTL) > ParsePolicyPeriod(was.TTL)
+	longerLife := !PolicyKeepsKeysForever(now) && TTLPlusRetention(now) > TTLPlusRetention(was)
 	var warning string
 	switch {
-	case longerTTL && stringOrDash(now.OnExpired) == "rerun":
+	case longerTTL && StringOrDash(now.OnExpired) == "rerun":
 		warning = "keep the ttl that they were reserved under, and can run again after it. " +
-			"To protect them too, keep all keys for ever: " + keepForeverCommandLine(after)
+			"To protect them too, keep all keys for ever: " + KeepForeverCommandLine(after)
 	case longerLife && !a.extendsStoredKeys(ctx, client):
 		warning = fmt.Sprintf("keep the ttl and retention that they were reserved under, and can run again after those, "+
 			"while the cluster is below feature level %d. To protect them too, upgrade all nodes and run onced upgrade finish, "+
-			"or keep all keys for ever: %s", fsm.KeepByDefaultLevel, keepForeverCommandLine(after))
+			"or keep all keys for ever: %s", fsm.KeepByDefaultLevel, KeepForeverCommandLine(after))
 	case longerTTL:
 		warning = "keep the ttl that they were reserved under, so their outcomes are not replayed for longer"
 	}
 	if warning != "" && a.mayHaveKeysWithPeriods(ctx, client, after.Name) {
-		fmt.Fprintf(a.stderr, "warning: the keys that %s already has %s\n", after.Name, warning)
+		fmt.Fprintf(a.Stderr, "warning: the keys that %s already has %s\n", after.Name, warning)
 	}
 }
 
 // extendsStoredKeys reports whether the cluster is known to give stored keys a longer retention.
-func (a *app) extendsStoredKeys(ctx context.Context, client *apiClient) bool {
+func (a *App) extendsStoredKeys(ctx context.Context, client *APIClient) bool {
 	var status idem.ClusterStatus
-	r, err := client.do(ctx, a, "GET", "/v1/cluster", nil, 0)
-	return err == nil && unmarshalResponse(r, &status) == nil && status.Upgrade.Active >= fsm.KeepByDefaultLevel
+	r, err := client.Do(ctx, a, "GET", "/v1/cluster", nil, 0)
+	return err == nil && UnmarshalResponse(r, &status) == nil && status.Upgrade.Active >= fsm.KeepByDefaultLevel
 }
 
 // mayHaveKeysWithPeriods is false if a namespace has only keys that did not run, or that are expired and kept
 // for ever. It reads one short page. The policy has changed even if that read fails.
-func (a *app) mayHaveKeysWithPeriods(ctx context.Context, client *apiClient, namespace string) bool {
+func (a *App) mayHaveKeysWithPeriods(ctx context.Context, client *APIClient, namespace string) bool {
 	var page idem.RecordList
-	r, err := client.do(ctx, a, "GET", namespaceAPIPath(namespace, "records")+"?limit=100", nil, 0)
-	if err != nil || unmarshalResponse(r, &page) != nil || page.NextCursor != "" {
+	r, err := client.Do(ctx, a, "GET", NamespaceAPIPath(namespace, "records")+"?limit=100", nil, 0)
+	if err != nil || UnmarshalResponse(r, &page) != nil || page.NextCursor != "" {
 		return true
 	}
 	return slices.ContainsFunc(page.Records, func(r idem.Record) bool {

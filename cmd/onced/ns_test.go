@@ -20,9 +20,9 @@ func TestHeldNamespaceShowsTheTimeToImportFrom(t *testing.T) {
 		"the keys of last week are imported":                                         "",
 	} {
 		var stdout strings.Builder
-		a := &app{stdout: &stdout}
+		a := &App{Stdout: &stdout}
 		body := fmt.Sprintf(`{"name":"payments","heldSince":"2026-12-17T13:00:00.000Z","holdReason":%q}`, reason)
-		if err := a.printNamespace(&apicall.Response{Body: []byte(body)}, "", outputFormat{}); err != nil {
+		if err := a.printNamespace(&apicall.Response{Body: []byte(body)}, "", OutputFormat{}); err != nil {
 			t.Fatal(err)
 		}
 		got := ""
@@ -46,18 +46,18 @@ func ifMatchRecordingHandler(h http.Handler, into *[]string) http.Handler {
 // ns set changes only the version that it read.
 func TestNsSetSendsIfMatchWithTheVersionItRead(t *testing.T) {
 	t.Parallel()
-	node := newFixedResponseNode(t, 200, `{"name":"x","version":7,"createdAt":"","updatedAt":"","policy":{}}`)
+	node := NewFixedResponseNode(t, 200, `{"name":"x","version":7,"createdAt":"","updatedAt":"","policy":{}}`)
 	var matches []string
 	inner := node.Config.Handler
 	node.Config.Handler = ifMatchRecordingHandler(inner, &matches)
-	if got := program.run(t, nil, "", "ns", "set", "x", "--ttl", "1h", "--redact", "false", "--max-records", "0", "--endpoints", node.URL); got.code != exitOK {
+	if got := program.Run(t, nil, "", "ns", "set", "x", "--ttl", "1h", "--redact", "false", "--max-records", "0", "--endpoints", node.URL); got.Code != ExitOK {
 		t.Fatalf("ns set: %+v, want exit code 0", got)
 	}
 	if want := []string{"GET ", `PUT "7"`}; fmt.Sprint(matches) != fmt.Sprint(want) {
 		t.Errorf("sent %q, want %q", matches, want)
 	}
-	if want := `{"ttl":"1h","redact":false,"maxRecords":0}`; node.bodies[1] != want {
-		t.Errorf("sent %s, want %s", node.bodies[1], want)
+	if want := `{"ttl":"1h","redact":false,"maxRecords":0}`; node.Bodies[1] != want {
+		t.Errorf("sent %s, want %s", node.Bodies[1], want)
 	}
 }
 
@@ -77,8 +77,8 @@ func TestNsSetWarnsThatALongerRetentionMissesStoredKeysOnlyBelowLevel9(t *testin
 				`"records":[{"status":"committed"}],"nodes":[],"upgrade":{"active":%d}}`, retention, level)
 		}))
 		defer node.Close()
-		got := program.run(t, nil, "", "ns", "set", "shop", "--retention", "60d", "--endpoints", node.URL)
-		if got.code != exitOK || strings.Contains(got.stderr, "onced upgrade finish") != wantWarning {
+		got := program.Run(t, nil, "", "ns", "set", "shop", "--retention", "60d", "--endpoints", node.URL)
+		if got.Code != ExitOK || strings.Contains(got.Stderr, "onced upgrade finish") != wantWarning {
 			t.Errorf("a longer retention at level %d: %+v, want a warning: %t", level, got, wantWarning)
 		}
 	}

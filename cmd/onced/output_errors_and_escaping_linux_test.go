@@ -33,7 +33,7 @@ func runOnTerminal(t *testing.T, args ...string) string {
 	}
 	go func() {
 		defer terminal.Close()
-		(&app{stdin: strings.NewReader(""), stdout: terminal, stderr: terminal}).run(t.Context(), program, args...)
+		(&App{Stdin: strings.NewReader(""), Stdout: terminal, Stderr: terminal}).Run(t.Context(), program, args...)
 	}()
 	shown, _ := io.ReadAll(screen) // ends with EIO when the other side is closed
 	return string(shown)
@@ -58,7 +58,7 @@ func TestControlCharactersAreEscapedOnATerminal(t *testing.T) {
 			t.Errorf("key get %v on a terminal printed %q, want control characters escaped", args, shown)
 		}
 	}
-	if got := program.run(t, nil, "", "key", "get", "order-0001", "-n", "default", "-o", "json", "--endpoints", node.URL); got.stdout != record+"\n" {
-		t.Errorf("key get as JSON without a terminal printed %q, want the record unchanged", got.stdout)
+	if got := program.Run(t, nil, "", "key", "get", "order-0001", "-n", "default", "-o", "json", "--endpoints", node.URL); got.Stdout != record+"\n" {
+		t.Errorf("key get as JSON without a terminal printed %q, want the record unchanged", got.Stdout)
 	}
 }

@@ -56,7 +56,7 @@ func TestNodeAndGatewayServeAndStopWhileLogOutputIsBlocked(t *testing.T) {
 		}
 		t.Cleanup(p.Kill)
 		for path, want := range map[string]string{"/readyz": "", "/metrics": metric + " 0"} {
-			waitUntilNoError(t, args[0]+" serves "+path, func() error { return checkURLServesText("http://"+address+path, want) })
+			WaitUntilNoError(t, args[0]+" serves "+path, func() error { return checkURLServesText("http://"+address+path, want) })
 		}
 		return p
 	}
@@ -70,7 +70,7 @@ func TestNodeAndGatewayServeAndStopWhileLogOutputIsBlocked(t *testing.T) {
 		if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
-		if code, ended := p.Wait(time.Minute); !ended || code != exitOK {
+		if code, ended := p.Wait(time.Minute); !ended || code != ExitOK {
 			t.Errorf("%s with a blocked log after SIGTERM: ended = %v, exit code %d; want it to end with 0",
 				p.Cmd.Args[1], ended, code)
 		}

@@ -7,53 +7,53 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func policyKeepsKeysForever(p *idem.Policy) bool { return p.KeepForever != nil && *p.KeepForever }
+func PolicyKeepsKeysForever(p *idem.Policy) bool { return p.KeepForever != nil && *p.KeepForever }
 
-// formatCallerRule formats policy.caller, which the API leaves out if it is not set.
-func formatCallerRule(s *string) string {
+// FormatCallerRule formats policy.caller, which the API leaves out if it is not set.
+func FormatCallerRule(s *string) string {
 	if s == nil || *s == "" {
 		return "not set"
 	}
 	return *s
 }
 
-func ttlPlusRetention(p *idem.Policy) time.Duration {
-	return parsePolicyPeriod(p.TTL) + parsePolicyPeriod(p.Retention)
+func TTLPlusRetention(p *idem.Policy) time.Duration {
+	return ParsePolicyPeriod(p.TTL) + ParsePolicyPeriod(p.Retention)
 }
 
-func parsePolicyPeriod(period *string) time.Duration {
-	d, _ := idem.DurationOf(stringOrDash(period)) // a node has formatted it
+func ParsePolicyPeriod(period *string) time.Duration {
+	d, _ := idem.DurationOf(StringOrDash(period)) // a node has formatted it
 	return d
 }
 
-// describeWhenKeysAreForgotten says when a namespace that does not keep its keys forgets one, and how to keep them.
-func describeWhenKeysAreForgotten(ns *idem.Namespace) string {
-	after := ttlPlusRetention(&ns.Policy)
-	if stringOrDash(ns.Policy.OnExpired) == "rerun" {
-		after = parsePolicyPeriod(ns.Policy.TTL)
+// DescribeWhenKeysAreForgotten says when a namespace that does not keep its keys forgets one, and how to keep them.
+func DescribeWhenKeysAreForgotten(ns *idem.Namespace) string {
+	after := TTLPlusRetention(&ns.Policy)
+	if StringOrDash(ns.Policy.OnExpired) == "rerun" {
+		after = ParsePolicyPeriod(ns.Policy.TTL)
 	}
 	return "A key is forgotten " + idem.FormatDuration(after) +
-		" after it is settled, and can then run again. To keep keys for ever: " + keepForeverCommandLine(ns)
+		" after it is settled, and can then run again. To keep keys for ever: " + KeepForeverCommandLine(ns)
 }
 
-// sayWhenKeysAreForgotten says so if a namespace does not keep its keys. Standard output stays JSON if it is.
-func (a *app) sayWhenKeysAreForgotten(ns *idem.Namespace, out outputFormat) {
+// SayWhenKeysAreForgotten says so if a namespace does not keep its keys. Standard output stays JSON if it is.
+func (a *App) SayWhenKeysAreForgotten(ns *idem.Namespace, out OutputFormat) {
 	switch {
-	case policyKeepsKeysForever(&ns.Policy):
-	case out.json:
-		fmt.Fprintln(a.stderr, describeWhenKeysAreForgotten(ns))
+	case PolicyKeepsKeysForever(&ns.Policy):
+	case out.JSON:
+		fmt.Fprintln(a.Stderr, DescribeWhenKeysAreForgotten(ns))
 	default:
-		fmt.Fprintf(a.stdout, "\n%s\n", describeWhenKeysAreForgotten(ns))
+		fmt.Fprintf(a.Stdout, "\n%s\n", DescribeWhenKeysAreForgotten(ns))
 	}
 }
 
-// keepForeverCommandLine returns the command that turns keepForever on, and turns off what contradicts it.
-func keepForeverCommandLine(ns *idem.Namespace) string {
+// KeepForeverCommandLine returns the command that turns keepForever on, and turns off what contradicts it.
+func KeepForeverCommandLine(ns *idem.Namespace) string {
 	line := "onced ns set " + ns.Name + " --keep-forever"
-	if stringOrDash(ns.Policy.OnExpired) == "rerun" {
+	if StringOrDash(ns.Policy.OnExpired) == "rerun" {
 		line += " --on-expired reject"
 	}
-	if stringOrDash(ns.Policy.OnLeaseExpiry) == "rerun" {
+	if StringOrDash(ns.Policy.OnLeaseExpiry) == "rerun" {
 		line += " --on-lease-expiry uncertain"
 	}
 	return line

@@ -33,7 +33,7 @@ func effectIDAndRedriveLines(id, until string, redrives uint32) []string {
 func describeWhoSettlesUncertainKey(r *idem.Record, now time.Time) string {
 	switch {
 	case r.Redrivable:
-		return "a retry will settle this until " + formatShortTime(r.RedriveUntil, now)
+		return "a retry will settle this until " + FormatShortTime(r.RedriveUntil, now)
 	case r.Takeover:
 		return "the next caller runs"
 	}

@@ -19,7 +19,7 @@ func TestTablesFitTheScreenWithoutTruncatingKeys(t *testing.T) {
 		"11 min\tmail\tshort\tgw-1\t-",
 	}
 	b := &watchFrame{columns: 100}
-	if err := printTableFittedToTerminal(b, lines...); err != nil {
+	if err := PrintTableFittedToTerminal(b, lines...); err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(b.String()) {
@@ -42,12 +42,12 @@ func TestDurationsAndCountsAreFormattedReadably(t *testing.T) {
 		-time.Second: "less than 1 s", 59 * time.Second: "59 s", 12*time.Minute + 40*time.Second: "12 min",
 		3 * time.Hour: "3 h", 49 * time.Hour: "2 days",
 	} {
-		if got := humanDuration(d); got != want {
+		if got := HumanDuration(d); got != want {
 			t.Errorf("%v is %q, want %q", d, got, want)
 		}
 	}
 	for n, want := range map[int64]string{0: "0", 999: "999", 1000: "1,000", 3259: "3,259", 1234567: "1,234,567"} {
-		if got := formatThousands(n); got != want {
+		if got := FormatThousands(n); got != want {
 			t.Errorf("%d is %q, want %q", n, got, want)
 		}
 	}
@@ -57,7 +57,7 @@ func TestDurationsAndCountsAreFormattedReadably(t *testing.T) {
 func TestWatchFramesFitTheScreen(t *testing.T) {
 	t.Parallel()
 	var out testio.Buffer
-	a := &app{stdout: &out}
+	a := &App{Stdout: &out}
 	if err := a.drawWatchFrame("one\n"+strings.Repeat("x", 25)+"\nthree\nfour\nfive\n", 10, 7); err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ import (
 // watchInterval is the time between two frames of --watch.
 const watchInterval = 2 * time.Second
 
-func addWatchFlag(cmd *cobra.Command, watch *bool) {
+func AddWatchFlag(cmd *cobra.Command, watch *bool) {
 	cmd.Flags().BoolVarP(watch, "watch", "w", false, "refresh every 2 s until interrupted")
 }
 
@@ -29,11 +29,11 @@ type watchFrame struct {
 	columns, rows int
 }
 
-// runWatchLoop calls print again and again until ctx ends, which is not an error. On a
+// RunWatchLoop calls print again and again until ctx ends, which is not an error. On a
 // terminal each frame replaces the one before. While no node responds, the last frame stays,
 // with its age.
-func (a *app) runWatchLoop(ctx context.Context, print func(*app) error) error {
-	columns, rows := terminalSizeOfWriter(a.stdout)
+func (a *App) RunWatchLoop(ctx context.Context, print func(*App) error) error {
+	columns, rows := TerminalSizeOfWriter(a.Stdout)
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
 
@@ -42,20 +42,20 @@ func (a *app) runWatchLoop(ctx context.Context, print func(*app) error) error {
 	for {
 		frame := &watchFrame{columns: columns, rows: rows}
 		frameApp := *a
-		frameApp.stdout, frameApp.stderr = frame, frame
+		frameApp.Stdout, frameApp.Stderr = frame, frame
 		err := print(&frameApp)
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case err == nil:
 			last, seen = frame.String(), time.Now()
-		case last == "" || exitCodeForError(err) != exitUnavailable:
+		case last == "" || ExitCodeForError(err) != ExitUnavailable:
 			return err
 		}
 
 		shown := last
 		if err != nil {
-			shown = fmt.Sprintf("%s OLD: %v\n\n%s", humanDuration(time.Since(seen)), err, last)
+			shown = fmt.Sprintf("%s OLD: %v\n\n%s", HumanDuration(time.Since(seen)), err, last)
 		}
 		if err := a.drawWatchFrame(shown, columns, rows); err != nil {
 			return err
@@ -71,9 +71,9 @@ func (a *app) runWatchLoop(ctx context.Context, print func(*app) error) error {
 
 // drawWatchFrame prints a frame. On a terminal it begins at the top left, and prints as many
 // lines as fit.
-func (a *app) drawWatchFrame(text string, columns, rows int) error {
+func (a *App) drawWatchFrame(text string, columns, rows int) error {
 	if rows == 0 || columns == 0 {
-		_, err := fmt.Fprintln(a.stdout, text)
+		_, err := fmt.Fprintln(a.Stdout, text)
 		return err
 	}
 	const top, endOfLine, endOfScreen = "\x1b[H", "\x1b[K\n", "\x1b[J"
@@ -87,19 +87,19 @@ func (a *app) drawWatchFrame(text string, columns, rows int) error {
 		}
 		shown += line + endOfLine
 	}
-	_, err := fmt.Fprint(unwrapEscapingWriter(a.stdout), shown, endOfScreen)
+	_, err := fmt.Fprint(UnwrapEscapingWriter(a.Stdout), shown, endOfScreen)
 	return err
 }
 
-// terminalSizeOfWriter returns the size of the terminal that shows w, or 0 and 0 if there is none.
-func terminalSizeOfWriter(w io.Writer) (columns, rows int) {
-	switch out := unwrapEscapingWriter(w).(type) {
-	case *errorTrackingStdout:
-		return terminalSizeOfWriter(out.w)
+// TerminalSizeOfWriter returns the size of the terminal that shows w, or 0 and 0 if there is none.
+func TerminalSizeOfWriter(w io.Writer) (columns, rows int) {
+	switch out := UnwrapEscapingWriter(w).(type) {
+	case *ErrorTrackingStdout:
+		return TerminalSizeOfWriter(out.w)
 	case *watchFrame:
 		return out.columns, out.rows
 	case *os.File:
-		if isTerminal(out) {
+		if IsTerminal(out) {
 			return terminalSize(out)
 		}
 	}
@@ -115,9 +115,9 @@ func terminalSize(f *os.File) (columns, rows int) {
 	return int(size.Col), int(size.Row)
 }
 
-// isTerminal reports whether w is a terminal. Other devices, such as /dev/null, have no
+// IsTerminal reports whether w is a terminal. Other devices, such as /dev/null, have no
 // size.
-func isTerminal(w io.Writer) bool {
+func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
 		return false

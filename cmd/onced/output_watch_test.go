@@ -26,16 +26,16 @@ func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 		if gone.Load() {
 			panic(http.ErrAbortHandler)
 		}
-		_, _ = io.WriteString(w, uncertainBody)
+		_, _ = io.WriteString(w, UncertainBody)
 	}))
 	defer node.Close()
 
 	ctx, interrupt := context.WithCancel(t.Context())
 	var stdout, stderr testio.Buffer
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
+	a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr}
 	code := make(chan int, 1)
 	go func() {
-		code <- a.run(ctx, program, "key", "get", "order-0001", "-n", "payments", "--watch", "--endpoints", node.URL)
+		code <- a.Run(ctx, program, "key", "get", "order-0001", "-n", "payments", "--watch", "--endpoints", node.URL)
 	}()
 	shown := func(want string) func() error {
 		return func() error {
@@ -46,16 +46,16 @@ func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 		}
 	}
 
-	waitUntilNoError(t, "--watch prints the first frame", shown("order-0001"))
+	WaitUntilNoError(t, "--watch prints the first frame", shown("order-0001"))
 	gone.Store(true)
-	waitUntilNoError(t, "--watch marks the frame as old", shown(" OLD: no node responded"))
+	WaitUntilNoError(t, "--watch marks the frame as old", shown(" OLD: no node responded"))
 	last := stdout.String()
 	if !strings.Contains(last[strings.LastIndex(last, " OLD: "):], "order-0001") {
 		t.Errorf("--watch without a node printed %q, want the last frame below the warning", last)
 	}
 
 	interrupt()
-	if got := nodetest.Receive(t, code); got != exitOK {
+	if got := nodetest.Receive(t, code); got != ExitOK {
 		t.Errorf("--watch after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,9 +17,9 @@ import (
 	"github.com/onced/onced/internal/cmdline"
 )
 
-func (a *app) reconcileCommand() *cobra.Command {
+func (a *App) reconcileCommand() *cobra.Command {
 	var in reconcile.Input
-	var client apiClient
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:   "reconcile EXPORT --log FILE --ledger FILE --state-column COLUMN --done STATES",
 		Short: "Take the verdicts on uncertain keys from a request log and a ledger",
@@ -71,14 +72,14 @@ See docs/keys/outage.md.`,
   onced resolve --from verdicts.csv --reason 'ledger of 3 May' --actor alice --dry-run`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usageErrorf("expected one EXPORT, got %d arguments: "+
+				return UsageErrorf("expected one EXPORT, got %d arguments: "+
 					"it is the file that onced uncertain -o csv writes", len(args))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if in.Log.Name == "" || in.Ledger.Name == "" {
-				return usageErrorf("--log and --ledger are required")
+				return UsageErrorf("--log and --ledger are required")
 			}
 			if err := checkLedgerStateFlags(cmd, in); err != nil {
 				return err
@@ -103,7 +104,7 @@ See docs/keys/outage.md.`,
 		"the `STATES` of work that took effect, with commas between them (required, unless --state-column is none)")
 	flags.StringVar(&in.StateColumn, "state-column", "",
 		"the ledger's `COLUMN` with the state, or none if every row is work that took effect (required)")
-	client.addConnectionFlags(cmd)
+	client.AddConnectionFlags(cmd)
 	return cmd
 }
 
@@ -113,28 +114,28 @@ func checkLedgerStateFlags(cmd *cobra.Command, in reconcile.Input) error {
 	isBlank := func(text string) bool { return strings.TrimSpace(text) == "" }
 	switch {
 	case isBlank(in.StateColumn):
-		return &exitError{
-			exitUsage,
+		return &ExitError{
+			ExitUsage,
 			"--state-column is required: the ledger's column that says whether the work took effect",
 			"add, for example, --state-column state --done completed,refunded; or --state-column none if every row is work that took effect",
 		}
 	case cmd.Flags().Changed("done") && len(in.Done) == 0, slices.ContainsFunc(in.Done, isBlank):
-		return usageErrorf("--done has an empty state: a row without a state is never done")
+		return UsageErrorf("--done has an empty state: a row without a state is never done")
 	case in.StateColumn == reconcile.NoStateColumn && len(in.Done) > 0:
-		return usageErrorf("--done needs a state column, and --state-column is none")
+		return UsageErrorf("--done needs a state column, and --state-column is none")
 	case in.StateColumn != reconcile.NoStateColumn && len(in.Done) == 0:
-		return usageErrorf("--done is required: the values in the column %s that mean the work took effect, such as completed,refunded",
-			quote(in.StateColumn))
+		return UsageErrorf("--done is required: the values in the column %s that mean the work took effect, such as completed,refunded",
+			strconv.Quote(in.StateColumn))
 	}
 	return nil
 }
 
-func (a *app) runReconcile(in reconcile.Input) error {
+func (a *App) runReconcile(in reconcile.Input) error {
 	for _, table := range []*reconcile.File{&in.Export, &in.Log, &in.Ledger} {
 		file, err := os.Open(table.Name)
 		if err != nil {
-			return &exitError{
-				exitUsage,
+			return &ExitError{
+				ExitUsage,
 				"no verdicts were written: " + err.Error(),
 				"export first, then save the log, and then the ledger",
 			}
@@ -142,7 +143,7 @@ func (a *app) runReconcile(in reconcile.Input) error {
 		defer file.Close()
 		info, err := file.Stat()
 		if err != nil {
-			return usageErrorf("no verdicts were written: %v", err)
+			return UsageErrorf("no verdicts were written: %v", err)
 		}
 		table.Reader = file
 		if info.Mode().IsRegular() {
@@ -152,12 +153,12 @@ func (a *app) runReconcile(in reconcile.Input) error {
 
 	result, err := reconcile.Run(in)
 	if err != nil {
-		return usageErrorf("no verdicts were written: %s", cmdline.Printable(escapeTabsAndNewlines(err.Error())))
+		return UsageErrorf("no verdicts were written: %s", cmdline.Printable(escapeTabsAndNewlines(err.Error())))
 	}
 	if errors.Is(result.ClusterErr, context.Canceled) {
-		return &exitError{code: exitInterrupted, msg: "interrupted, and no verdicts were written"}
+		return &ExitError{Code: ExitInterrupted, Message: "interrupted, and no verdicts were written"}
 	}
-	if err := result.WriteCSV(a.stdout); err != nil {
+	if err := result.WriteCSV(a.Stdout); err != nil {
 		return err
 	}
 
@@ -165,8 +166,8 @@ func (a *app) runReconcile(in reconcile.Input) error {
 		return err
 	}
 	if result.ClusterErr != nil {
-		fmt.Fprintf(a.stderr, "\nthe cluster could not be read: %s\n",
-			cmdline.Printable(a.explainCallError(result.ClusterErr, errorHintSubject{verb: "uncertain"}, outputFormat{}).Error()))
+		fmt.Fprintf(a.Stderr, "\nthe cluster could not be read: %s\n",
+			cmdline.Printable(a.ExplainCallError(result.ClusterErr, ErrorHintSubject{Verb: "uncertain"}, OutputFormat{}).Error()))
 	}
 	if err := a.printLedgerStateCounts(in.StateColumn, result.States); err != nil {
 		return err
@@ -175,7 +176,7 @@ func (a *app) runReconcile(in reconcile.Input) error {
 }
 
 // printReconcileReasons counts the keys by their reason: those with a verdict, and then the most common.
-func (a *app) printReconcileReasons(rows []reconcile.Row) error {
+func (a *App) printReconcileReasons(rows []reconcile.Row) error {
 	type group struct {
 		verdict string
 		reason  reconcile.Reason
@@ -191,23 +192,23 @@ func (a *app) printReconcileReasons(rows []reconcile.Row) error {
 	})
 	lines := []string{"KEYS\tVERDICT\tREASON"}
 	for _, g := range groups {
-		lines = append(lines, fmt.Sprintf("%s\t%s\t%s", formatThousands(int64(counts[g])), cmp.Or(g.verdict, "none"), g.reason))
+		lines = append(lines, fmt.Sprintf("%s\t%s\t%s", FormatThousands(int64(counts[g])), cmp.Or(g.verdict, "none"), g.reason))
 	}
 	if len(rows) == 0 {
 		lines = []string{"the export has no keys"}
 	}
-	return printTable(a.stderr, lines...)
+	return PrintTable(a.Stderr, lines...)
 }
 
 // maxLedgerStatesShown is how many different states are printed.
 const maxLedgerStatesShown = 20
 
 // printLedgerStateCounts counts the states in the ledger's rows of the uncertain keys.
-func (a *app) printLedgerStateCounts(column string, states []reconcile.StateCount) error {
+func (a *App) printLedgerStateCounts(column string, states []reconcile.StateCount) error {
 	if len(states) == 0 {
 		return nil
 	}
-	fmt.Fprintf(a.stderr, "\nthe ledger's rows of these keys, by the column %s:\n", printableCell(column))
+	fmt.Fprintf(a.Stderr, "\nthe ledger's rows of these keys, by the column %s:\n", printableCell(column))
 	lines := []string{"ROWS\tDONE\tSTATE"}
 	for _, count := range states[:min(len(states), maxLedgerStatesShown)] {
 		done := "no"
@@ -215,28 +216,28 @@ func (a *app) printLedgerStateCounts(column string, states []reconcile.StateCoun
 			done = "yes"
 		}
 		lines = append(lines, fmt.Sprintf("%s\t%s\t%.60s",
-			formatThousands(int64(count.Rows)), done, printableCell(cmp.Or(count.State, "(empty)"))))
+			FormatThousands(int64(count.Rows)), done, printableCell(cmp.Or(count.State, "(empty)"))))
 	}
 	if more := len(states) - maxLedgerStatesShown; more > 0 {
-		lines = append(lines, "and "+formatThousands(int64(more))+" more states")
+		lines = append(lines, "and "+FormatThousands(int64(more))+" more states")
 	}
 	if slices.ContainsFunc(states, func(count reconcile.StateCount) bool { return !count.Done }) {
 		lines = append(lines, "",
 			"Wait for work that is under way, name all finished states with --done, or settle a final failure by hand.",
 			"Do not remove these rows from the ledger: their keys would be freed, and could run twice.")
 	}
-	return printTable(a.stderr, lines...)
+	return PrintTable(a.Stderr, lines...)
 }
 
 // maxMissesShownPerRoute is how many missed requests are printed for each route.
 const maxMissesShownPerRoute = 10
 
-func (a *app) printRequestsMissingFromLedger(log string, misses []reconcile.Miss) error {
+func (a *App) printRequestsMissingFromLedger(log string, misses []reconcile.Miss) error {
 	if len(misses) == 0 {
 		return nil
 	}
-	fmt.Fprintf(a.stderr, "\nrequests in %s that succeeded, and that the ledger lacks: %s\n",
-		log, formatThousands(int64(len(misses))))
+	fmt.Fprintf(a.Stderr, "\nrequests in %s that succeeded, and that the ledger lacks: %s\n",
+		log, FormatThousands(int64(len(misses))))
 	lines := []string{"LINE\tROUTE\tCUSTOMER\tKEY"}
 	shown := map[string]int{}
 	for _, m := range misses {
@@ -246,9 +247,9 @@ func (a *app) printRequestsMissingFromLedger(log string, misses []reconcile.Miss
 		}
 	}
 	if more := len(misses) - (len(lines) - 1); more > 0 {
-		lines = append(lines, "and "+formatThousands(int64(more))+" more")
+		lines = append(lines, "and "+FormatThousands(int64(more))+" more")
 	}
-	return printTable(a.stderr, lines...)
+	return PrintTable(a.Stderr, lines...)
 }
 
-func printableCell(text string) string { return orDash(cmdline.Printable(escapeTabsAndNewlines(text))) }
+func printableCell(text string) string { return OrDash(cmdline.Printable(escapeTabsAndNewlines(text))) }

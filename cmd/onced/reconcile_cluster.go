@@ -12,15 +12,15 @@ import (
 // reconcileCluster is the reconcile.Cluster behind the command's endpoints.
 type reconcileCluster struct {
 	ctx    context.Context
-	app    *app
-	client *apiClient
+	app    *App
+	client *APIClient
 	caller func() (apicall.SinglePassCaller, error) // made on first use, because most runs need no cluster
 }
 
 // newReconcileCluster keeps its connections until ctx ends. A handshake would cost many times as much as a lookup.
-func newReconcileCluster(ctx context.Context, a *app, client *apiClient) reconcileCluster {
+func newReconcileCluster(ctx context.Context, a *App, client *APIClient) reconcileCluster {
 	return reconcileCluster{ctx, a, client, sync.OnceValues(func() (apicall.SinglePassCaller, error) {
-		caller, err := client.newCaller(a)
+		caller, err := client.NewCaller(a)
 		if err == nil {
 			context.AfterFunc(ctx, caller.KeepConnectionsForReads(reconcile.MaxConcurrentLookups))
 		}
@@ -34,12 +34,12 @@ func (c reconcileCluster) Record(namespace, storedKey string) (*idem.Record, err
 	if err != nil {
 		return nil, err
 	}
-	return fetchRecordWith(c.ctx, caller, namespace, storedKey)
+	return FetchRecordWith(c.ctx, caller, namespace, storedKey)
 }
 
 // UncertainRecords returns the records that an export of the namespace would have now.
 func (c reconcileCluster) UncertainRecords(namespace string) ([]idem.Record, error) {
-	list := uncertainKeyLister{app: c.app, client: c.client, reader: &readerWithConsistencyFlag{consistency: "strong"}, namespace: namespace}
+	list := uncertainKeyLister{App: c.app, client: c.client, reader: &ReaderWithConsistencyFlag{Consistency: "strong"}, namespace: namespace}
 	page, err := list.fetchRecords(c.ctx, noLimit)
 	if err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ func TestReconcilePrintsVerdictsThatResolveAccepts(t *testing.T) {
 		}
 		return path
 	}
-	export := save("open.csv", op.run("", "uncertain", "-o", "csv").stdout, 0)
+	export := save("open.csv", op.run("", "uncertain", "-o", "csv").Stdout, 0)
 	log := save("log.csv", `request_id,customer,key,route,status
 before,alice,order-0100,POST /orders/100/pay,201
 request-1,alice,order-0001,POST /orders/1/pay,500
@@ -36,27 +36,27 @@ request-2,alice,order-0002,POST /orders/2/pay,500
 after,alice,order-0101,POST /orders/101/pay,201
 `, 0)
 	const begins, ends = "customer,key,id\nalice,order-0100,p1\nalice,order-0001,p2\n", "alice,order-0101,p3\n"
-	reconcile := func(ledger string, age time.Duration, flags ...string) commandResult {
+	reconcile := func(ledger string, age time.Duration, flags ...string) Result {
 		args := []string{"reconcile", export, "--log", log, "--ledger", save("ledger.csv", ledger, age)}
-		return program.run(t, nil, "", append(args, flags...)...)
+		return program.Run(t, nil, "", append(args, flags...)...)
 	}
 	const authoritative, stateless = "--ledger-is-authoritative", "--state-column=none"
 	op.assertResultMatches(reconcile(begins+ends, 0, stateless),
-		exitOK, `\n1 +committed .*\n29 +none +the log lacks.*\n1 +none .*`+authoritative+` was not given\n$`)
-	op.assertResultMatches(reconcile(begins+ends, time.Second, authoritative, stateless), exitOK, `\n1 +none +the ledger is older`)
+		ExitOK, `\n1 +committed .*\n29 +none +the log lacks.*\n1 +none .*`+authoritative+` was not given\n$`)
+	op.assertResultMatches(reconcile(begins+ends, time.Second, authoritative, stateless), ExitOK, `\n1 +none +the ledger is older`)
 	op.assertResultMatches(reconcile(begins, 0, authoritative, stateless),
-		exitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
+		ExitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
 	bad := reconcile(begins+"alice\n"+ends, 0, authoritative, stateless)
-	if op.assertResultMatches(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
-		t.Errorf("reconcile with a malformed ledger printed %q, want no verdicts", bad.stdout)
+	if op.assertResultMatches(bad, ExitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.Stdout != "" {
+		t.Errorf("reconcile with a malformed ledger printed %q, want no verdicts", bad.Stdout)
 	}
-	op.assertResultMatches(program.run(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
+	op.assertResultMatches(program.Run(t, nil, "", "reconcile", export, "--log", log), ExitUsage, "--ledger are required")
 
 	const mixed = "customer,key,state\nalice,order-0100,paid\nalice,order-0001,Gebucht\nalice,order-0002,\nalice,order-0101,paid\n"
-	op.assertResultMatches(reconcile(mixed, 0, authoritative, "--state-column=state", "--done=paid"), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
+	op.assertResultMatches(reconcile(mixed, 0, authoritative, "--state-column=state", "--done=paid"), ExitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
 		`column state:\n.*\n1 +no +\(empty\)\n1 +no +Gebucht\n\n.*--done.*\nDo not remove`)
 	op.assertResultMatches(reconcile(mixed, 0, "--state-column=state", "--done", "paid, gebucht"),
-		exitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
+		ExitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
 
 	const responses = "customer,key,http_status,resultCode\nalice,order-0001,200,Refused\n"
 	for flags, want := range map[string]string{
@@ -69,23 +69,23 @@ after,alice,order-0101,POST /orders/101/pay,201
 		"--state-column=state --done=":      "--done has an empty state",
 	} {
 		got := reconcile(responses, 0, strings.Fields(flags)...)
-		if got.code != exitUsage || got.stdout != "" || !strings.Contains(got.stderr, want) {
+		if got.Code != ExitUsage || got.Stdout != "" || !strings.Contains(got.Stderr, want) {
 			t.Errorf("reconcile %s: %+v, want exit code 2, no verdicts and %q", flags, got, want)
 		}
 	}
-	op.assertResultMatches(reconcile(responses, 0, "--state-column=resultCode", "--done=Authorised"), exitOK, `\n1 +no +Refused\n`)
+	op.assertResultMatches(reconcile(responses, 0, "--state-column=resultCode", "--done=Authorised"), ExitOK, `\n1 +no +Refused\n`)
 	for _, flags := range documentedReconcileFlags(t) {
-		op.assertResultMatches(reconcile(responses, 0, flags...), exitUsage, `no column "state".* has http_status, resultCode`)
-		op.assertResultMatches(reconcile("customer,key\nalice,order-0001\n", 0, flags...), exitUsage, `no column "state": save`)
+		op.assertResultMatches(reconcile(responses, 0, flags...), ExitUsage, `no column "state".* has http_status, resultCode`)
+		op.assertResultMatches(reconcile("customer,key\nalice,order-0001\n", 0, flags...), ExitUsage, `no column "state": save`)
 		for state, done := range map[string]string{"completed": "yes", "200": "no", "Abgelehnt": "no"} {
 			ledger := "customer,key,state\nalice,order-0100," + state + "\nalice,order-0001," + state + "\n"
-			op.assertResultMatches(reconcile(ledger, 0, flags...), exitOK, `\n1 +`+done+` +`+state)
+			op.assertResultMatches(reconcile(ledger, 0, flags...), ExitOK, `\n1 +`+done+` +`+state)
 		}
 	}
 
-	verdicts := reconcile(begins+ends, 0, authoritative, stateless).stdout
+	verdicts := reconcile(begins+ends, 0, authoritative, stateless).Stdout
 	op.assertResultMatches(op.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"),
-		exitOK)
+		ExitOK)
 	op.assertKeyStatuses("committed", "released", "uncertain")
 	if got := string(op.getRecordWithGoClient("order-0001").Response); got != `{"id":"p2"}` {
 		t.Errorf("response of the resolved key = %s, want the id p2 from the ledger", got)
@@ -98,7 +98,7 @@ func documentedReconcileFlags(t *testing.T) (all [][]string) {
 	command := regexp.MustCompile(`onced reconcile .*--ledger \S+([^>]*)>`)
 	page := strings.Join(manual.Read(t, "../../docs/keys/outage.md").ShellBlocks(), "")
 
-	for _, text := range []string{page, new(app).reconcileCommand().Example} {
+	for _, text := range []string{page, new(App).reconcileCommand().Example} {
 		found := command.FindAllStringSubmatch(strings.ReplaceAll(text, "\\\n", ""), -1)
 		if len(found) == 0 {
 			t.Fatalf("got no command onced reconcile, want one in\n%s", text)
@@ -116,12 +116,12 @@ func TestReconcileReadsTheClusterForKeysThatTheLogLacks(t *testing.T) {
 	op := newOperatorCLI(t, cluster)
 	claim := func(customer, key string) string {
 		stored := idem.StoredKey(key, customer)
-		postToCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":%q,"sentKey":%q,"operation":"POST /payments","lease":"1s"}`, stored, key))
+		PostToCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":%q,"sentKey":%q,"operation":"POST /payments","lease":"1s"}`, stored, key))
 		return stored
 	}
 	pay := func(customer, key string) {
 		stored := claim(customer, key)
-		postToCluster(t, cluster, "commit", fmt.Sprintf(`{"key":%q,"token":%q}`, stored, op.getRecordWithGoClient(stored).Token))
+		PostToCluster(t, cluster, "commit", fmt.Sprintf(`{"key":%q,"token":%q}`, stored, op.getRecordWithGoClient(stored).Token))
 	}
 	pay("carol", "before")
 	paid, unpaid := claim("alice", "1"), claim("bob", "1")
@@ -133,7 +133,7 @@ func TestReconcileReadsTheClusterForKeysThatTheLogLacks(t *testing.T) {
 		}
 		return filepath.Join(dir, name)
 	}
-	export := save("open.csv", op.run("", "uncertain", "-o", "csv").stdout)
+	export := save("open.csv", op.run("", "uncertain", "-o", "csv").Stdout)
 	pay("carol", "after")
 	args := []string{
 		"reconcile", export, "--ledger-is-authoritative", "--state-column=none",
@@ -142,7 +142,7 @@ func TestReconcileReadsTheClusterForKeysThatTheLogLacks(t *testing.T) {
 		"--ledger", save("ledger.csv", "customer,key,id\ncarol,before,p1\nalice,1,p2\ncarol,after,p3\n"),
 	}
 
-	op.assertResultMatches(op.run("", args...), exitOK, paid+`\S*,committed,"\{""id"":""p2""\}",.*,alice,`, unpaid+`\S*,not_applied,`)
-	op.assertResultMatches(op.run("", append(args, "--lineage", strings.Repeat("0", 32))...), exitOK,
+	op.assertResultMatches(op.run("", args...), ExitOK, paid+`\S*,committed,"\{""id"":""p2""\}",.*,alice,`, unpaid+`\S*,not_applied,`)
+	op.assertResultMatches(op.run("", append(args, "--lineage", strings.Repeat("0", 32))...), ExitOK,
 		paid+`\S*,committed,`, unpaid+`\S*,,,"the cluster could not be read`, `\nthe cluster could not be read: .*lineage`)
 }

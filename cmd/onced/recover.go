@@ -20,7 +20,7 @@ import (
 	"github.com/onced/onced/internal/netaddr"
 )
 
-func (a *app) recoverCommand() *cobra.Command {
+func (a *App) recoverCommand() *cobra.Command {
 	var (
 		flags restoreOrRecoverFlags
 		gone  string
@@ -52,7 +52,7 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 			if gone == "" {
 				survivor, err := r.Survivor()
 				if err != nil {
-					return restoreOrRecoverRefusedError(err)
+					return RestoreOrRecoverRefusedError(err)
 				}
 				a.warnOfDivergedSurvivor(survivor.DiffersAt)
 				flags.checker.WarnOfNewerBackup(survivor.ClusterID, survivor.Index, survivor.Time)
@@ -66,14 +66,14 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 
 			made, err := r.FromSurvivor(cmdline.List(gone))
 			if err != nil {
-				return restoreOrRecoverRefusedError(err)
+				return RestoreOrRecoverRefusedError(err)
 			}
 
 			lost := "What only " + strings.Join(cmdline.List(gone), " and ") + " had"
 			if len(flags.checker.Outline.Members) == 1 {
 				lost = "Everything decided since"
 			}
-			fmt.Fprintf(a.stdout, "recovered as a new cluster of one (%s): index %d, log time %s. %s is forgotten.\n",
+			fmt.Fprintf(a.Stdout, "recovered as a new cluster of one (%s): index %d, log time %s. %s is forgotten.\n",
 				made.NodeID, made.Index, idem.Timestamp(made.Time), lost)
 			a.warnOfDivergedSurvivor(made.DiffersAt)
 			a.printRestoreSideEffects(&flags)
@@ -88,15 +88,15 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 	return cmd
 }
 
-func (a *app) warnOfDivergedSurvivor(index uint64) {
+func (a *App) warnOfDivergedSurvivor(index uint64) {
 	if index > 0 {
-		fmt.Fprintf(a.stderr, "warning: this disk's state differs from the leader's at index %d, so it may lack older keys too. "+
+		fmt.Fprintf(a.Stderr, "warning: this disk's state differs from the leader's at index %d, so it may lack older keys too. "+
 			"Import everything that ran within the retention before you open a namespace: "+
 			"see \"A majority has halted\" in docs/repair/restore.md\n", index)
 	}
 }
 
-func (a *app) printRecoverPreview(cmd *cobra.Command, survivor cluster.Survivor) error {
+func (a *App) printRecoverPreview(cmd *cobra.Command, survivor cluster.Survivor) error {
 	var ids, others []string
 	for _, m := range survivor.Members {
 		ids = append(ids, m.ID)
@@ -106,19 +106,19 @@ func (a *app) printRecoverPreview(cmd *cobra.Command, survivor cluster.Survivor)
 	}
 	slices.Sort(others)
 
-	again := strings.Replace(serverCommandLine(cmd, cmd.Flag("config").Value.String()), "onced server", "onced recover", 1)
+	again := strings.Replace(ServerCommandLine(cmd, cmd.Flag("config").Value.String()), "onced server", "onced recover", 1)
 	if survivor.Successor != "" {
-		fmt.Fprintf(a.stdout,
+		fmt.Fprintf(a.Stdout,
 			"Cluster %s has replaced this one. Recover only if that was a mistake, and stop it permanently first.\n",
 			survivor.Successor)
 		if len(others) == 0 {
-			_, err := fmt.Fprintf(a.stdout, "Then: %s --gone none\n", again)
+			_, err := fmt.Fprintf(a.Stdout, "Then: %s --gone none\n", again)
 			return err
 		}
 	}
 
 	if len(others) == 0 {
-		_, err := fmt.Fprintf(a.stdout, "%s is the only member of cluster %s and needs no recovery: start it\n"+
+		_, err := fmt.Fprintf(a.Stdout, "%s is the only member of cluster %s and needs no recovery: start it\n"+
 			"Its last decision has index %d.\n"+
 			"But if this data, of log time %s, is an old copy such as a snapshot, later keys would run again. "+
 			"Then: %s --gone none\n",
@@ -126,7 +126,7 @@ func (a *app) printRecoverPreview(cmd *cobra.Command, survivor cluster.Survivor)
 		return err
 	}
 
-	_, err := fmt.Fprintf(a.stdout, `%s of cluster %s: term %d, last entry %d, log time %s; members %s
+	_, err := fmt.Fprintf(a.Stdout, `%s of cluster %s: term %d, last entry %d, log time %s; members %s
 Its last decision has index %d.
 Nothing was changed. Do the same with every other disk that is left, and recover the one with the highest term, then the
 highest last entry.
@@ -140,8 +140,8 @@ When their disks are gone or wiped: %s --gone %s
 func newRestoreOrRecoverConfig(dataDir string) cluster.Reseed {
 	return cluster.Reseed{
 		DataDir: dataDir,
-		Now:     wallClock()(),
-		Version: buildVersion(),
+		Now:     WallClock()(),
+		Version: BuildVersion(),
 		Logger:  slog.New(slog.DiscardHandler),
 		Rand:    rand.Reader,
 	}
@@ -154,14 +154,14 @@ type restoreOrRecoverFlags struct {
 	checker                   server.RestoreChecker
 }
 
-// addFlags adds these flags and the settings of server to cmd, so that the same file,
+// AddFlags adds these flags and the settings of server to cmd, so that the same file,
 // environment and flags start the node afterwards. The help lists only the settings in shown.
 func (f *restoreOrRecoverFlags) addFlags(cmd *cobra.Command, shown ...string) {
-	addSettingFlags(cmd, serverSettings)
-	for _, s := range serverSettings {
-		cmd.Flags().Lookup(s.name).Hidden = !slices.Contains(shown, s.name)
+	AddFlags(cmd, Settings)
+	for _, s := range Settings {
+		cmd.Flags().Lookup(s.Name).Hidden = !slices.Contains(shown, s.Name)
 	}
-	addConfigFlag(cmd, &f.config)
+	AddConfigFlag(cmd, &f.config)
 	cmd.Flags().StringVar(&f.notBefore, "not-before", "",
 		"a TIME later than anything that the former cluster did, such as 2026-12-17T13:00:00Z (default: now)")
 	cmd.Flags().BoolVar(&f.checker.FarAhead, "far-ahead", false,
@@ -178,8 +178,8 @@ func (f *restoreOrRecoverFlags) addFlags(cmd *cobra.Command, shown ...string) {
 }
 
 // loadNodeConfig returns the settings of the node, and the cluster.Reseed that creates it.
-func (f *restoreOrRecoverFlags) loadNodeConfig(a *app, cmd *cobra.Command) (c server.Config, r cluster.Reseed, err error) {
-	values, err := a.loadServerSettings(cmd, f.config)
+func (f *restoreOrRecoverFlags) loadNodeConfig(a *App, cmd *cobra.Command) (c server.Config, r cluster.Reseed, err error) {
+	values, err := a.LoadNode(cmd, f.config)
 	if err != nil {
 		return c, r, err
 	}
@@ -188,16 +188,16 @@ func (f *restoreOrRecoverFlags) loadNodeConfig(a *app, cmd *cobra.Command) (c se
 	}
 
 	r = newRestoreOrRecoverConfig(c.DataDir)
-	a.saveOverriddenSettingsAndFlags(&c, cmd, f.config)
+	a.SaveOverriddenAndFlags(&c, cmd, f.config)
 	f.checker.Context, f.checker.Config, f.checker.Clock = cmd.Context(), c, r.Now
-	f.checker.Warn = func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
+	f.checker.Warn = func(s string) { fmt.Fprintln(a.Stderr, "warning:", s) }
 	r.NoHold, r.Approver, r.Forks = f.noHold, &f.checker, &f.checker
 	r.Later, r.OldTokens, f.checker.Progress = &f.checker, f.oldTokens, a.newRestoreProgressPrinter()
 
 	if f.notBefore != "" {
 		at, err := time.Parse(time.RFC3339, f.notBefore)
 		if err != nil {
-			return c, r, usageErrorf("--not-before %s: use a time as in 2026-12-17T13:00:00Z", quote(f.notBefore))
+			return c, r, UsageErrorf("--not-before %s: use a time as in 2026-12-17T13:00:00Z", strconv.Quote(f.notBefore))
 		}
 		if at.After(r.Now) {
 			r.Now = at
@@ -208,9 +208,9 @@ func (f *restoreOrRecoverFlags) loadNodeConfig(a *app, cmd *cobra.Command) (c se
 
 // printStepsAfterRestore prints the steps from the new cluster of one node to a cluster like the
 // former one.
-func (a *app) printStepsAfterRestore(cmd *cobra.Command, flags *restoreOrRecoverFlags, made cluster.NewCluster) error {
+func (a *App) printStepsAfterRestore(cmd *cobra.Command, flags *restoreOrRecoverFlags, made cluster.NewCluster) error {
 	since := idem.Timestamp(made.UnknownAfter)
-	start := a.nodeStartCommandLine(cmd, flags.config)
+	start := a.NodeStartCommandLine(cmd, flags.config)
 	if cmd.Name() == "recover" && flags.config == "" { // it needs no more than the data directory
 		start += " ... (as before)"
 	}
@@ -220,11 +220,11 @@ func (a *app) printStepsAfterRestore(cmd *cobra.Command, flags *restoreOrRecover
 		"add the others, with empty data:\t" + cmp.Or(others, "onced node add NAME=HOST"),
 	}
 
-	fmt.Fprintln(a.stdout, "UUIDv7 keys from before now get idempotency_key_expired if they have no record, "+
+	fmt.Fprintln(a.Stdout, "UUIDv7 keys from before now get idempotency_key_expired if they have no record, "+
 		"whether they ran or not. Use a new key only if you know that the work was not done.")
 	if len(made.Held) > 0 {
-		fmt.Fprintf(a.stdout, "Held: %s. Unknown and released keys get idempotency_held, and do not run.\n",
-			joinUpToTenNames(made.Held))
+		fmt.Fprintf(a.Stdout, "Held: %s. Unknown and released keys get idempotency_held, and do not run.\n",
+			JoinUpToTenNames(made.Held))
 		steps = append(steps,
 			"find what ran since:\tthe charges and orders from some minutes before "+since+" on, by their key or correlation id",
 			// -n is there even for the default namespace. Users with several namespaces
@@ -245,7 +245,7 @@ func (a *app) printStepsAfterRestore(cmd *cobra.Command, flags *restoreOrRecover
 		steps = slices.Insert(steps, 1, "     if this is a drill:\tgive the node --archive '', "+
 			"or it counts as the successor of a cluster that is down")
 	}
-	return printTable(a.stdout, steps...)
+	return PrintTable(a.Stdout, steps...)
 }
 
 // commandsToAddFormerMembers returns the commands that add the former members again, as they were. If this

@@ -28,12 +28,12 @@ func TestNodeAddCommandsListTheFormerMembers(t *testing.T) {
 // What recover and restore print starts the node when it is pasted.
 func TestPrintedServerCommandKeepsAndQuotesFlags(t *testing.T) {
 	t.Parallel()
-	cmd := (&app{}).recoverCommand()
+	cmd := (&App{}).recoverCommand()
 	args := []string{"--data-dir=a b", "--insecure", "--raft-multiplier=3"}
 	if err := cmd.ParseFlags(args); err != nil {
 		t.Fatal(err)
 	}
-	line := serverCommandLine(cmd, "")
+	line := ServerCommandLine(cmd, "")
 	if line != "onced server --data-dir 'a b' --raft-multiplier 3 --insecure=true" {
 		t.Errorf("serverCommandLine = %q, want onced server with the flags %q, quoted for a shell", line, args)
 	}
@@ -53,8 +53,8 @@ func TestRecoverWarnsOfANewerArchiveBeforeItChangesAnything(t *testing.T) {
 	n.commitKeyAndAwaitArchive("default", "mail-sent")
 	n.stop()
 	for dir, want := range map[string]bool{stale: true, dataDir: false} {
-		got := program.run(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
-		if got.assertExitAndOutput(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
+		got := program.Run(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
+		if got.AssertExitAndOutput(t, ExitOK); strings.Contains(got.Stderr, "the archive is newer") != want {
 			t.Errorf("recover: %+v, want a warning that the archive is newer: %t", got, want)
 		}
 	}

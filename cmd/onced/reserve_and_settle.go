@@ -15,9 +15,9 @@ import (
 	"github.com/onced/onced/internal/apicall"
 )
 
-func (a *app) reserveCommand() *cobra.Command {
+func (a *App) reserveCommand() *cobra.Command {
 	var (
-		client                          apiClient
+		client                          APIClient
 		namespace, operation, request   string
 		attemptID, holder               string
 		lease, ttl, wait, redriveFor    time.Duration
@@ -51,7 +51,7 @@ harmless. If you give none, one is generated and printed.`,
 			}
 			var err error
 			if cmd.Flags().Changed(requestFlag) {
-				if body.Request, err = a.readJSONArgument("--request", request); err != nil {
+				if body.Request, err = a.ReadJSONArgument("--request", request); err != nil {
 					return err
 				}
 			}
@@ -70,13 +70,13 @@ harmless. If you give none, one is generated and printed.`,
 			}
 
 			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "reserve", namespace: namespace, key: key, attemptID: attemptID}, body, wait)
+				ErrorHintSubject{Verb: "reserve", Namespace: namespace, Key: key, AttemptID: attemptID}, body, wait)
 		},
 	}
 
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
+	AddNamespaceFlag(cmd, &namespace)
 	flags.StringVar(&operation, "operation", "",
 		"stable name of the operation; reusing the key for another operation is a conflict")
 	flags.StringVar(&request, requestFlag, "", "the request: JSON, @FILE, or - for standard input; only its digest is stored")
@@ -88,25 +88,25 @@ harmless. If you give none, one is generated and printed.`,
 		"how long a retry may take over the key if it becomes uncertain; "+
 			"use only if the receiver deduplicates by effect id")
 	flags.StringVar(&holder, "holder", "", "name of the holder, shown to operators (default: user and host)")
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	client.addFlags(cmd)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // defaultHolderName returns the user and the host, for example "ann on web1", or "" if they are
 // not known.
-func (a *app) defaultHolderName() string {
+func (a *App) defaultHolderName() string {
 	host, _ := os.Hostname()
-	who := strings.TrimPrefix(a.getenv("USER")+" on "+host, " on ")
+	who := strings.TrimPrefix(a.Getenv("USER")+" on "+host, " on ")
 	if idem.CheckHolder(who) != nil {
 		return ""
 	}
 	return who
 }
 
-func (a *app) commitCommand() *cobra.Command {
+func (a *App) commitCommand() *cobra.Command {
 	var (
-		client                     apiClient
+		client                     APIClient
 		namespace, token, response string
 		ttl                        time.Duration
 	)
@@ -127,7 +127,7 @@ Repeating the same commit changes nothing.`,
 			body := idem.SettleRequest{Key: &args[0], Token: &token}
 			if cmd.Flags().Changed("response") {
 				var err error
-				if body.Response, err = a.readJSONArgument("--response", response); err != nil {
+				if body.Response, err = a.ReadJSONArgument("--response", response); err != nil {
 					return err
 				}
 			}
@@ -135,23 +135,23 @@ Repeating the same commit changes nothing.`,
 				body.TTL = ttl.String()
 			}
 			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "commit", namespace: namespace, key: args[0]}, body, 0)
+				ErrorHintSubject{Verb: "commit", Namespace: namespace, Key: args[0]}, body, 0)
 		},
 	}
 
 	cmd.Flags().SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
+	AddNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
 	cmd.Flags().StringVar(&response, "response", "", "response to record: JSON, @FILE, or - for standard input")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the outcome is replayed (default: the ttl of the reserve)")
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	client.addFlags(cmd)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) failCommand() *cobra.Command {
+func (a *App) failCommand() *cobra.Command {
 	var (
-		client                                apiClient
+		client                                APIClient
 		namespace, token, errorCode, response string
 		allAttempts                           bool
 		ttl                                   time.Duration
@@ -176,13 +176,13 @@ Use onced release --unbound.`,
 				return err
 			}
 			if errorCode == "" {
-				return usageErrorf("--error-code is required, for example: --error-code out_of_stock")
+				return UsageErrorf("--error-code is required, for example: --error-code out_of_stock")
 			}
 
 			body := idem.SettleRequest{Key: &args[0], Token: &token, ErrorCode: errorCode, AllAttempts: allAttempts}
 			if cmd.Flags().Changed("response") {
 				var err error
-				if body.Response, err = a.readJSONArgument("--response", response); err != nil {
+				if body.Response, err = a.ReadJSONArgument("--response", response); err != nil {
 					return err
 				}
 			}
@@ -190,25 +190,25 @@ Use onced release --unbound.`,
 				body.TTL = ttl.String()
 			}
 			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "fail", namespace: namespace, key: args[0]}, body, 0)
+				ErrorHintSubject{Verb: "fail", Namespace: namespace, Key: args[0]}, body, 0)
 		},
 	}
 
 	cmd.Flags().SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
+	AddNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
 	cmd.Flags().StringVar(&errorCode, "error-code", "", "machine-readable code of the failure (required)")
 	addAllAttemptsFlag(cmd, &allAttempts)
 	cmd.Flags().StringVar(&response, "response", "", "error response to record: JSON, @FILE, or - for standard input")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the outcome is replayed (default: the ttl of the reserve)")
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	client.addFlags(cmd)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) releaseCommand() *cobra.Command {
+func (a *App) releaseCommand() *cobra.Command {
 	var (
-		client                   apiClient
+		client                   APIClient
 		namespace, token, reason string
 		unbound                  bool
 	)
@@ -231,22 +231,22 @@ missing login.`,
 			}
 			body := idem.SettleRequest{Key: &args[0], Token: &token, Reason: reason, Unbound: unbound}
 			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "release", namespace: namespace, key: args[0]}, body, 0)
+				ErrorHintSubject{Verb: "release", Namespace: namespace, Key: args[0]}, body, 0)
 		},
 	}
 	cmd.Flags().SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
+	AddNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, for the audit trail")
 	cmd.Flags().BoolVar(&unbound, "unbound", false, "allow the next reserve to be for another request")
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	client.addFlags(cmd)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) doubtCommand() *cobra.Command {
+func (a *App) doubtCommand() *cobra.Command {
 	var (
-		client                   apiClient
+		client                   APIClient
 		namespace, token, reason string
 	)
 	cmd := &cobra.Command{
@@ -265,25 +265,25 @@ same fencing token, or an operator runs onced resolve.`,
 				return err
 			}
 			if reason == "" {
-				return usageErrorf("--reason is required: tell the operator what happened")
+				return UsageErrorf("--reason is required: tell the operator what happened")
 			}
 			body := idem.SettleRequest{Key: &args[0], Token: &token, Reason: reason}
 			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "doubt", namespace: namespace, key: args[0]}, body, 0)
+				ErrorHintSubject{Verb: "doubt", Namespace: namespace, Key: args[0]}, body, 0)
 		},
 	}
 	cmd.Flags().SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
+	AddNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
 	cmd.Flags().StringVar(&reason, "reason", "", "what happened, for the operator who investigates (required)")
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	client.addFlags(cmd)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) extendCommand() *cobra.Command {
+func (a *App) extendCommand() *cobra.Command {
 	var (
-		client           apiClient
+		client           APIClient
 		namespace, token string
 		lease            time.Duration
 	)
@@ -306,22 +306,22 @@ is capped at the namespace's maxLease.`,
 				body.Lease = lease.String()
 			}
 			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "extend", namespace: namespace, key: args[0]}, body, 0)
+				ErrorHintSubject{Verb: "extend", Namespace: namespace, Key: args[0]}, body, 0)
 		},
 	}
 
 	cmd.Flags().SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
+	AddNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
 	cmd.Flags().DurationVar(&lease, "lease", 0, "new lease, counted from now (default: the namespace's lease)")
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	client.addFlags(cmd)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) cancelCommand() *cobra.Command {
+func (a *App) cancelCommand() *cobra.Command {
 	var (
-		client            apiClient
+		client            APIClient
 		namespace, reason string
 	)
 	cmd := &cobra.Command{
@@ -334,19 +334,19 @@ settled is reported and left unchanged. The cancel is written to the audit trail
 		Args:    requireOneKeyArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if reason == "" {
-				return usageErrorf("--reason is required for the audit trail")
+				return UsageErrorf("--reason is required for the audit trail")
 			}
 			body := idem.SettleRequest{Key: &args[0], Reason: reason}
 			return a.sendDataPlaneCallAndPrint(cmd, &client,
-				errorHintSubject{verb: "cancel", namespace: namespace, key: args[0]}, body, 0)
+				ErrorHintSubject{Verb: "cancel", Namespace: namespace, Key: args[0]}, body, 0)
 		},
 	}
 
 	cmd.Flags().SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
+	AddNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, for the audit trail (required)")
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	client.addFlags(cmd)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
+	client.AddFlags(cmd)
 	return cmd
 }
 
@@ -354,55 +354,55 @@ settled is reported and left unchanged. The cancel is written to the audit trail
 func requireOneKeyArg(_ *cobra.Command, args []string) error {
 	switch len(args) {
 	case 0:
-		return usageErrorf("which KEY?")
+		return UsageErrorf("which KEY?")
 	case 1:
 		return nil
 	}
-	return usageErrorf("expected one KEY, got %d arguments: put JSON in quotes", len(args))
+	return UsageErrorf("expected one KEY, got %d arguments: put JSON in quotes", len(args))
 }
 
 // sendDataPlaneCallAndPrint sends a call of the data plane and prints the response.
-func (a *app) sendDataPlaneCallAndPrint(
-	cmd *cobra.Command, client *apiClient, subject errorHintSubject, body any, wait time.Duration,
+func (a *App) sendDataPlaneCallAndPrint(
+	cmd *cobra.Command, client *APIClient, subject ErrorHintSubject, body any, wait time.Duration,
 ) error {
-	b, err := marshalBody(body)
+	b, err := MarshalBody(body)
 	if err != nil {
 		return err
 	}
-	r, err := client.do(cmd.Context(), a, "POST", namespaceAPIPath(subject.namespace, subject.verb), b, wait)
+	r, err := client.Do(cmd.Context(), a, "POST", NamespaceAPIPath(subject.Namespace, subject.Verb), b, wait)
 	if err != nil {
-		return a.explainCallError(err, subject, client.out)
+		return a.ExplainCallError(err, subject, client.Out)
 	}
-	return a.printDataPlaneResponse(r, subject, client.out, func(record *idem.Record) bool {
+	return a.printDataPlaneResponse(r, subject, client.Out, func(record *idem.Record) bool {
 		return a.isRecordKeptForever(cmd.Context(), client, record)
 	})
 }
 
 // printDataPlaneResponse prints the response to a call of the data plane.
-func (a *app) printDataPlaneResponse(
-	r *apicall.Response, subject errorHintSubject, out outputFormat, keptForever func(*idem.Record) bool,
+func (a *App) printDataPlaneResponse(
+	r *apicall.Response, subject ErrorHintSubject, out OutputFormat, keptForever func(*idem.Record) bool,
 ) error {
 	var response idem.Answer
-	if err := unmarshalResponse(r, &response); err != nil {
+	if err := UnmarshalResponse(r, &response); err != nil {
 		return err
 	}
 
-	key := subject.key
+	key := subject.Key
 	if response.Record != nil {
 		key = response.Record.Key
 	}
 	if response.Token != "" {
-		a.lostOutputHint = fmt.Sprintf("claimed: key %s, token %s\n  run it and commit, or release it: %s",
+		a.LostOutputHint = fmt.Sprintf("claimed: key %s, token %s\n  run it and commit, or release it: %s",
 			key, response.Token,
-			subject.commandLineWithNamespace(fmt.Sprintf("release %s --token %s", key, response.Token)))
+			subject.CommandLineWithNamespace(fmt.Sprintf("release %s --token %s", key, response.Token)))
 	}
 	if response.Token != "" && response.Redrives > 0 {
-		a.lostOutputHint = fmt.Sprintf("claimed again: key %s, token %s\n  run it with the effect id %s and commit, or: %s",
+		a.LostOutputHint = fmt.Sprintf("claimed again: key %s, token %s\n  run it with the effect id %s and commit, or: %s",
 			key, response.Token, response.EffectID,
-			subject.commandLineForKey("doubt", key, "--token", response.Token, "--reason 'not sent again'"))
+			subject.CommandLineForKey("doubt", key, "--token", response.Token, "--reason 'not sent again'"))
 	}
-	if out.json {
-		return a.printRawResponse(r)
+	if out.JSON {
+		return a.PrintRawResponse(r)
 	}
 
 	lines := []string{response.Outcome + "\t" + key}
@@ -418,7 +418,7 @@ func (a *app) printDataPlaneResponse(
 			lines = append(lines,
 				fmt.Sprintf("before\tattempt %d %s, claimed %s: check whether it ran", p.Attempt, p.Ended, p.ClaimedAt))
 		}
-		printTable(a.stdout, lines...)
+		PrintTable(a.Stdout, lines...)
 		a.printStepsAfterGrant(&response, subject, key)
 		return nil
 	}
@@ -430,19 +430,19 @@ func (a *app) printDataPlaneResponse(
 		response.Record.KeptForever = keptForever(response.Record)
 		lines = append(lines, recordDetailLines(response.Record, r.Time())...)
 	}
-	return printTable(a.stdout, lines...)
+	return PrintTable(a.Stdout, lines...)
 }
 
 // printStepsAfterGrant prints the commands that can end a granted attempt. None of them bars a key
 // for good unless its comment says so: a declined card must leave its order payable.
-func (a *app) printStepsAfterGrant(response *idem.Answer, subject errorHintSubject, key string) {
+func (a *App) printStepsAfterGrant(response *idem.Answer, subject ErrorHintSubject, key string) {
 	step := func(verb, comment string, flags ...string) {
 		flags = append([]string{"--token", response.Token}, flags...)
-		line := subject.commandLineWithNamespace(verb + " " + key + " " + strings.Join(flags, " "))
+		line := subject.CommandLineWithNamespace(verb + " " + key + " " + strings.Join(flags, " "))
 		if strings.HasPrefix(key, "-") {
-			line = subject.commandLineForKey(verb, key, flags...)
+			line = subject.CommandLineForKey(verb, key, flags...)
 		}
-		fmt.Fprintf(a.stdout, "  %s   # %s\n", line, comment)
+		fmt.Fprintf(a.Stdout, "  %s   # %s\n", line, comment)
 	}
 
 	run := "run it"
@@ -452,7 +452,7 @@ func (a *app) printStepsAfterGrant(response *idem.Answer, subject errorHintSubje
 	if response.Redrives > 0 {
 		run = "an earlier attempt may have run, so the key must not be released; " + run
 	}
-	fmt.Fprintf(a.stdout, "\n%s, then:\n", run)
+	fmt.Fprintf(a.Stdout, "\n%s, then:\n", run)
 
 	step("commit", "it ran", `--response '{"ok":true}'`)
 	if response.Redrives == 0 {
@@ -460,7 +460,7 @@ func (a *app) printStepsAfterGrant(response *idem.Answer, subject errorHintSubje
 		step("release", "it was declined, and another request may follow, such as another card", "--unbound")
 	} else {
 		step("doubt", "it was declined; an operator can then allow another card: "+
-			subject.commandLineForKey("key get", key), "--reason declined")
+			subject.CommandLineForKey("key get", key), "--reason declined")
 		step("fail", "the receiver has stored a failure for the id, and no request may ever use this key again",
 			"--error-code prohibited --all-attempts")
 	}
@@ -470,7 +470,7 @@ func (a *app) printStepsAfterGrant(response *idem.Answer, subject errorHintSubje
 // requireFencingToken returns a usage error if the token is missing.
 func requireFencingToken(token, key string) error {
 	if token == "" {
-		return usageErrorf("--token is required: use the fencing token from onced reserve %s", key)
+		return UsageErrorf("--token is required: use the fencing token from onced reserve %s", key)
 	}
 	return nil
 }
@@ -478,14 +478,14 @@ func requireFencingToken(token, key string) error {
 // isRecordKeptForever reports whether the record in the response to a write is kept for ever. That
 // response does not reflect the policy, so this reads the policy. The write has succeeded even if
 // the read fails.
-func (a *app) isRecordKeptForever(ctx context.Context, client *apiClient, record *idem.Record) bool {
+func (a *App) isRecordKeptForever(ctx context.Context, client *APIClient, record *idem.Record) bool {
 	if record.KeptForever || record.RetainedUntil == "" || record.Status == "released" {
 		return record.KeptForever
 	}
-	r, err := client.do(ctx, a, "GET", namespaceAPIPath(record.Namespace), nil, 0)
+	r, err := client.Do(ctx, a, "GET", NamespaceAPIPath(record.Namespace), nil, 0)
 	if err != nil {
 		return false
 	}
 	var ns idem.Namespace
-	return unmarshalResponse(r, &ns) == nil && policyKeepsKeysForever(&ns.Policy)
+	return UnmarshalResponse(r, &ns) == nil && PolicyKeepsKeysForever(&ns.Policy)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -20,9 +21,9 @@ var verdicts = []string{"committed", "failed", "not_applied"}
 // refuses it, because a user who pastes such a command unchanged has not checked anything yet.
 const reasonPlaceholder = "HOW YOU KNOW"
 
-func (a *app) resolveCommand() *cobra.Command {
+func (a *App) resolveCommand() *cobra.Command {
 	var (
-		client                              apiClient
+		client                              APIClient
 		namespace, token, verdict, reason   string
 		actor, response, errorCode          string
 		responseFlag, codeFlag, verdictFlag = "response", "error-code", "verdict"
@@ -107,23 +108,23 @@ onced reconcile writes such a file from a ledger.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch hasFile := cmd.Flags().Changed("from"); {
 			case hasFile && len(args) > 0:
-				return usageErrorf("KEY and --from cannot be used together")
+				return UsageErrorf("KEY and --from cannot be used together")
 			case hasFile:
 			case all.namespace == "":
 				return requireOneKeyArg(cmd, args)
 			case len(args) > 0:
-				return usageErrorf("KEY and --all-of cannot be used together")
+				return UsageErrorf("KEY and --all-of cannot be used together")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			changed := cmd.Flags().Changed
 			if unbound && (len(args) == 0 || verdict != "not_applied") {
-				return usageErrorf("--unbound requires one KEY and --verdict not_applied")
+				return UsageErrorf("--unbound requires one KEY and --verdict not_applied")
 			}
 
 			if changed("from") {
-				file := &verdictFileResolver{app: a, client: &client, bulkResolveFlags: all.bulkResolveFlags, path: from}
+				file := &verdictFileResolver{App: a, client: &client, bulkResolveFlags: all.bulkResolveFlags, path: from}
 				file.common = idem.SettleRequest{Reason: reason, Actor: actor, AllAttempts: allAttempts}
 				if changed("namespace") {
 					file.namespace = namespace
@@ -136,47 +137,47 @@ onced reconcile writes such a file from a ledger.`,
 			}
 			if probe.url != "" {
 				if token+verdict+reason+response+errorCode != "" || sure || allAttempts || version != 0 || actor == "" {
-					return usageErrorf("--probe can only be combined with --actor: the service gives the verdict")
+					return UsageErrorf("--probe can only be combined with --actor: the service gives the verdict")
 				}
 				probe.actor = actor
 				return a.resolveByProbe(cmd.Context(), &client,
-					errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}, probe)
+					ErrorHintSubject{Verb: "resolve", Namespace: namespace, Key: args[0]}, probe)
 			}
 
 			switch {
 			case token == "" && all.namespace == "":
-				return &exitError{
-					exitUsage,
+				return &ExitError{
+					ExitUsage,
 					"--token is required: the fencing token of the attempt that you checked",
-					"see it with: " + errorHintSubject{namespace: namespace}.commandLineForKey("key get", args[0]),
+					"see it with: " + ErrorHintSubject{Namespace: namespace}.CommandLineForKey("key get", args[0]),
 				}
 			case verdict == "":
-				return usageErrorf("--verdict is required: committed, failed or not_applied")
+				return UsageErrorf("--verdict is required: committed, failed or not_applied")
 			}
 			if err := requireReasonAndActor(reason, actor); err != nil {
 				return err
 			}
 			if sure && verdict != "not_applied" {
-				return usageErrorf("--sure requires --verdict not_applied")
+				return UsageErrorf("--sure requires --verdict not_applied")
 			}
 
 			switch verdict {
 			case "committed":
 				if changed(codeFlag) {
-					return usageErrorf("--error-code requires --verdict failed")
+					return UsageErrorf("--error-code requires --verdict failed")
 				}
 			case "failed":
 			case "not_applied":
 				if changed(responseFlag) || changed(codeFlag) {
-					return usageErrorf("--verdict not_applied takes no --response and no --error-code: there was no outcome")
+					return UsageErrorf("--verdict not_applied takes no --response and no --error-code: there was no outcome")
 				}
 			default:
-				e := &exitError{
-					code: exitUsage,
-					msg:  "--" + verdictFlag + " " + quote(verdict) + ": use committed, failed or not_applied",
+				e := &ExitError{
+					Code:    ExitUsage,
+					Message: "--" + verdictFlag + " " + strconv.Quote(verdict) + ": use committed, failed or not_applied",
 				}
-				if near := suggestSpelling(verdict, verdicts); near != "" {
-					e.hint = "did you mean: --" + verdictFlag + " " + near
+				if near := SuggestSpelling(verdict, verdicts); near != "" {
+					e.Hint = "did you mean: --" + verdictFlag + " " + near
 				}
 				return e
 			}
@@ -192,7 +193,7 @@ onced reconcile writes such a file from a ledger.`,
 			}
 			if changed(responseFlag) {
 				var err error
-				if body.Response, err = a.readJSONArgument("--response", response); err != nil {
+				if body.Response, err = a.ReadJSONArgument("--response", response); err != nil {
 					return err
 				}
 			}
@@ -200,7 +201,7 @@ onced reconcile writes such a file from a ledger.`,
 				return all.run(cmd.Context(), a, &client, body)
 			}
 
-			subject := errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}
+			subject := ErrorHintSubject{Verb: "resolve", Namespace: namespace, Key: args[0]}
 			if err := a.refuseUnreplayableResponseForKey(cmd.Context(), &client, subject, &body); err != nil {
 				return err
 			}
@@ -215,7 +216,7 @@ onced reconcile writes such a file from a ledger.`,
 
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	addNamespaceFlag(cmd, &namespace)
+	AddNamespaceFlag(cmd, &namespace)
 	flags.StringVar(&token, "token", "", "fencing token of the attempt that you checked (required with KEY)")
 	flags.Uint64Var(&version, "expected-version", 0,
 		"version of the record that you checked; if the record has changed since, nothing is resolved")
@@ -233,13 +234,13 @@ onced reconcile writes such a file from a ledger.`,
 	flags.StringVar(&probe.url, "probe", "", "URL at which the service reports the key's outcome, instead of --verdict")
 	flags.StringVar(&probe.headerFile, "probe-header-file", "",
 		"file with headers for the probe request, such as Authorization: Bearer TOKEN")
-	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
+	a.WrapCommandWithSentFlag(cmd, &client, &namespace)
 	flags.StringVar(&from, "from", "",
 		"resolve the keys in this file, instead of KEY: an export of onced uncertain -o csv with verdicts, "+
 			"or - for standard input")
 	cmdline.RefuseSecondValue(cmd, "from", "nothing was resolved; run the command once for each file")
 	all.addFlags(cmd)
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	_ = cmd.RegisterFlagCompletionFunc(verdictFlag, cobra.FixedCompletions(verdicts, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
@@ -248,15 +249,15 @@ onced reconcile writes such a file from a ledger.`,
 func requireReasonAndActor(reason, actor string) error {
 	switch {
 	case reason == "":
-		return usageErrorf("--reason is required for the audit trail")
+		return UsageErrorf("--reason is required for the audit trail")
 	case reason == reasonPlaceholder:
-		return &exitError{
-			exitUsage,
+		return &ExitError{
+			ExitUsage,
 			"nothing has changed: --reason is still the placeholder",
 			"write what you checked, and where, instead of " + reasonPlaceholder,
 		}
 	case actor == "":
-		return &exitError{exitUsage, "--actor is required for the audit trail", "give your name, for example: --actor alice"}
+		return &ExitError{ExitUsage, "--actor is required for the audit trail", "give your name, for example: --actor alice"}
 	}
 	return nil
 }
@@ -270,14 +271,14 @@ type resolveProbeFlags struct {
 // is certain. The rules are those of a gateway's probe, with one difference: if the
 // service does not know the key, no waiting time makes the key free. Only a person can
 // decide that.
-func (a *app) resolveByProbe(ctx context.Context, api *apiClient, subject errorHintSubject, p resolveProbeFlags) error {
-	endpoints, err := api.loadEndpointsAndToken(a)
+func (a *App) resolveByProbe(ctx context.Context, api *APIClient, subject ErrorHintSubject, p resolveProbeFlags) error {
+	endpoints, err := api.LoadEndpointsAndToken(a)
 	if err != nil {
 		return err
 	}
 	if err := idem.CheckProbe(p.url); err != nil {
-		return usageErrorf("--probe %s: use a URL such as http://127.0.0.1:8080/orders/by-key/%s",
-			quote(p.url), subject.key)
+		return UsageErrorf("--probe %s: use a URL such as http://127.0.0.1:8080/orders/by-key/%s",
+			strconv.Quote(p.url), subject.Key)
 	}
 	question := &client.Question{URL: p.url}
 	if p.headerFile != "" {
@@ -286,18 +287,18 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, subject errorH
 
 	log, report := a.newDeferredClientWarningLogger()
 	defer report()
-	cl, err := client.New(append(api.trustFlags.clientOptions(a), client.WithEndpoints(endpoints...),
-		client.WithNamespace(subject.namespace), client.WithoutDiscovery(),
+	cl, err := client.New(append(api.TrustFlags.ClientOptions(a), client.WithEndpoints(endpoints...),
+		client.WithNamespace(subject.Namespace), client.WithoutDiscovery(),
 		client.WithLogger(log),
-		a.apiTokenClientOption(api.tokenFile), client.WithBudget(api.timeout))...)
+		a.APITokenClientOption(api.TokenFile), client.WithBudget(api.Timeout))...)
 	if err != nil {
-		return usageErrorf("%v", err)
+		return UsageErrorf("%v", err)
 	}
 	defer cl.Close()
 
 	var finding *client.Finding
 	ask := func(ctx context.Context, rec *idem.Record) (client.Finding, error) {
-		ctx, cancel := context.WithTimeout(ctx, api.timeout)
+		ctx, cancel := context.WithTimeout(ctx, api.Timeout)
 		defer cancel()
 		found, err := question.Ask(ctx, rec)
 		if err == nil {
@@ -305,36 +306,36 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, subject errorH
 		}
 		return found, err
 	}
-	rec, err := cl.Probe(ctx, subject.key, &client.Probe{Name: p.actor, Ask: ask})
+	rec, err := cl.Probe(ctx, subject.Key, &client.Probe{Name: p.actor, Ask: ask})
 
 	if finding != nil {
-		fmt.Fprintf(a.stderr, "the service says:\n%s\n\n", finding.Said)
+		fmt.Fprintf(a.Stderr, "the service says:\n%s\n\n", finding.Said)
 	}
 	if err != nil {
 		return a.probeDidNotSettleError(err, rec, subject)
 	}
 
-	if api.out.json {
-		return a.printJSON(rec)
+	if api.Out.JSON {
+		return a.PrintJSON(rec)
 	}
 	if finding == nil {
-		return printTable(a.stdout, rec.Status+"\t"+rec.Key+"\tthe key is not uncertain, so the service was not asked")
+		return PrintTable(a.Stdout, rec.Status+"\t"+rec.Key+"\tthe key is not uncertain, so the service was not asked")
 	}
-	return printTable(a.stdout, "resolved\t"+rec.Key+"\t"+rec.Status)
+	return PrintTable(a.Stdout, "resolved\t"+rec.Key+"\t"+rec.Status)
 }
 
 // probeDidNotSettleError returns the error that says why the service's response did not settle the
 // key.
-func (a *app) probeDidNotSettleError(err error, rec *idem.Record, subject errorHintSubject) error {
+func (a *App) probeDidNotSettleError(err error, rec *idem.Record, subject ErrorHintSubject) error {
 	problem, ok := errors.AsType[*idem.Error](err)
 	if !ok {
-		return &exitError{exitInternal, err.Error(), ""}
+		return &ExitError{ExitInternal, err.Error(), ""}
 	}
-	hint := a.hintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: problem.Code}}, subject)
+	hint := a.HintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: problem.Code}}, subject)
 	if problem.Code == idem.CodeUncertain && rec != nil {
 		hint = "check in another way, then resolve the key: " +
-			subject.commandLineForKey("resolve", subject.key,
+			subject.CommandLineForKey("resolve", subject.Key,
 				"--token "+rec.Token+" --verdict committed|failed|not_applied --reason WHY --actor YOU")
 	}
-	return &exitError{exitCodeForProblem(problem.Code, 0), "not settled: " + err.Error(), hint}
+	return &ExitError{ExitCodeForProblem(problem.Code, 0), "not settled: " + err.Error(), hint}
 }

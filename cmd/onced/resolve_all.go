@@ -37,19 +37,19 @@ func (all *resolveAllRunner) checkFlags(cmd *cobra.Command) error {
 		return err
 	}
 	if all.filter.olderThan < 0 {
-		return usageErrorf("--older-than is negative, and nothing has changed: use a duration such as 10m")
+		return UsageErrorf("--older-than is negative, and nothing has changed: use a duration such as 10m")
 	}
 	return refuseEmptyFlags(cmd, "operation", "pattern", "holder")
 }
 
 // run settles the keys that are uncertain now. It names each with the attempt and the
 // version that it has read. So if a key changes after that, it is not settled.
-func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient, verdict idem.SettleRequest) error {
-	subject := errorHintSubject{verb: "settle", namespace: all.namespace}
-	list := uncertainKeyLister{a, client, &readerWithConsistencyFlag{consistency: "strong"}, all.namespace, all.filter}
+func (all *resolveAllRunner) run(ctx context.Context, a *App, client *APIClient, verdict idem.SettleRequest) error {
+	subject := ErrorHintSubject{Verb: "settle", Namespace: all.namespace}
+	list := uncertainKeyLister{a, client, &ReaderWithConsistencyFlag{Consistency: "strong"}, all.namespace, all.filter}
 	page, err := list.fetchRecords(ctx, noLimit)
 	if err != nil {
-		return a.explainCallError(err, subject, client.out)
+		return a.ExplainCallError(err, subject, client.Out)
 	}
 	records, err := page.uniqueRecordsWithFencingTokens()
 	if err != nil {
@@ -68,13 +68,13 @@ func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient,
 
 	done := &bulkResolveResult{Uncertain: len(keys), Refused: []keyWithResolveRefusal{}, DryRun: all.dryRun}
 	switch {
-	case len(keys) == 0 && client.out.json:
+	case len(keys) == 0 && client.Out.JSON:
 		done.Unmatched = page.Total
-		return a.printJSON(done)
+		return a.PrintJSON(done)
 	case len(keys) == 0:
-		list.printNoMatchingKeys(ctx, a.stdout, page)
+		list.printNoMatchingKeys(ctx, a.Stdout, page)
 		return nil
-	case !client.out.json:
+	case !client.Out.JSON:
 		if err := all.printSelectedKeys(a, page, records); err != nil {
 			return err
 		}
@@ -88,18 +88,18 @@ func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient,
 		err = a.resolveInBatches(ctx, client, keys, done)
 	}
 
-	if printErr := all.printResult(a, client.out, done, verdict.Verdict); printErr != nil {
+	if printErr := all.printResult(a, client.Out, done, verdict.Verdict); printErr != nil {
 		return printErr
 	}
 	return a.bulkResolveExitError(err, done, subject)
 }
 
 // printSelectedKeys prints how many keys the verdict is for. In a dry run it also lists them.
-func (all *resolveAllRunner) printSelectedKeys(a *app, page *uncertainPage, records []idem.Record) error {
+func (all *resolveAllRunner) printSelectedKeys(a *App, page *uncertainPage, records []idem.Record) error {
 	n := int64(len(records))
 	page.Total, page.Namespaces = n, []idem.UncertainNamespace{{Name: all.namespace, Count: n}}
 	page.Oldest = records[0].UncertainSince
-	if _, err := fmt.Fprintln(a.stdout, uncertainSummaryLine(&page.rawUncertainList, page.at)); err != nil || !all.dryRun {
+	if _, err := fmt.Fprintln(a.Stdout, UncertainSummaryLine(&page.RawUncertainList, page.at)); err != nil || !all.dryRun {
 		return err
 	}
 	var groups triage.Groups
@@ -107,23 +107,23 @@ func (all *resolveAllRunner) printSelectedKeys(a *app, page *uncertainPage, reco
 		groups.Add(&records[i])
 	}
 	page.Patterns, page.Grouped, page.countedLocally = groups.Largest(), n, true
-	page.Records = page.Records[:min(n, maxSampleKeys)]
+	page.Records = page.Records[:min(n, MaxSampleKeys)]
 	return a.printUncertainKeys(page)
 }
 
 // printResult prints what happened to the keys.
-func (all *resolveAllRunner) printResult(a *app, out outputFormat, done *bulkResolveResult, verdict string) error {
+func (all *resolveAllRunner) printResult(a *App, out OutputFormat, done *bulkResolveResult, verdict string) error {
 	switch {
-	case out.json:
-		return a.printJSON(done)
+	case out.JSON:
+		return a.PrintJSON(done)
 	case all.dryRun:
-		_, err := fmt.Fprintf(a.stdout, "\nnothing has changed; without --dry-run %s keys are resolved as %s\n",
-			formatThousands(int64(done.Uncertain)), verdict)
+		_, err := fmt.Fprintf(a.Stdout, "\nnothing has changed; without --dry-run %s keys are resolved as %s\n",
+			FormatThousands(int64(done.Uncertain)), verdict)
 		return err
 	}
-	lines := []string{fmt.Sprintf("%s\t%s", verdict, formatThousands(int64(done.Resolved)))}
+	lines := []string{fmt.Sprintf("%s\t%s", verdict, FormatThousands(int64(done.Resolved)))}
 	if done.Before > 0 {
-		lines = append(lines, fmt.Sprintf("%s before you said so\t%s", verdict, formatThousands(int64(done.Before))))
+		lines = append(lines, fmt.Sprintf("%s before you said so\t%s", verdict, FormatThousands(int64(done.Before))))
 	}
-	return printTable(a.stdout, append(lines, done.unresolvedCountLines(done.Uncertain)...)...)
+	return PrintTable(a.Stdout, append(lines, done.unresolvedCountLines(done.Uncertain)...)...)
 }

@@ -17,23 +17,23 @@ func TestResolveAllSkipsKeysThatChangedMeanwhile(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/batch") {
 			token := func(key string) string { return fetchFencingTokenOfKey(t, cluster, key) }
-			postToCluster(t, cluster, "commit", `{"key":"order-0002","token":"`+token("order-0002")+`","response":{"id":7}}`)
-			postToCluster(t, cluster, "doubt", `{"key":"order-0004","token":"`+token("order-0004")+`","reason":"the bank says maybe"}`)
+			PostToCluster(t, cluster, "commit", `{"key":"order-0002","token":"`+token("order-0002")+`","response":{"id":7}}`)
+			PostToCluster(t, cluster, "doubt", `{"key":"order-0004","token":"`+token("order-0004")+`","reason":"the bank says maybe"}`)
 		}
 		cluster.ServeHTTP(w, r)
 	}))
 	defer node.Close()
-	got := program.run(t, nil, "", "resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "--endpoints", node.URL)
+	got := program.Run(t, nil, "", "resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "--endpoints", node.URL)
 	want := "5 uncertain: default 5; oldest 59 s\n" +
 		"failed                                  3\n" +
 		"unchanged, idempotency_already_settled  1\n" +
 		"unchanged, idempotency_stale_version    1\n"
-	if got.code != exitConflict || got.stdout != want {
+	if got.Code != ExitConflict || got.Stdout != want {
 		t.Errorf("resolve --all-of while two keys change: %+v, want exit code 5 and\n%s", got, want)
 	}
-	left := program.run(t, nil, "", "uncertain", "--endpoints", node.URL)
-	if !strings.Contains(left.stdout, "1 uncertain: default 1") || !strings.Contains(left.stdout, "order-0004") {
-		t.Errorf("uncertain after the resolve printed\n%s\nwant only order-0004", left.stdout)
+	left := program.Run(t, nil, "", "uncertain", "--endpoints", node.URL)
+	if !strings.Contains(left.Stdout, "1 uncertain: default 1") || !strings.Contains(left.Stdout, "order-0004") {
+		t.Errorf("uncertain after the resolve printed\n%s\nwant only order-0004", left.Stdout)
 	}
 }
 
@@ -45,18 +45,18 @@ func TestResolveAllReportsKeysThatOthersResolvedFirst(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/batch") {
 			for _, key := range []string{"order-0001", "order-0003"} {
-				postToCluster(t, cluster, "resolve",
+				PostToCluster(t, cluster, "resolve",
 					`{"key":"`+key+`","token":"`+fetchFencingTokenOfKey(t, cluster, key)+`","verdict":"failed","reason":"r","actor":"bob"}`)
 			}
 		}
 		cluster.ServeHTTP(w, r)
 	}))
 	defer node.Close()
-	got := program.run(t, nil, "", "resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "--endpoints", node.URL)
+	got := program.Run(t, nil, "", "resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "--endpoints", node.URL)
 	want := "5 uncertain: default 5; oldest 59 s\n" +
 		"failed                     3\n" +
 		"failed before you said so  2\n"
-	if got.code != exitOK || got.stdout != want {
+	if got.Code != ExitOK || got.Stdout != want {
 		t.Errorf("resolve --all-of after another operator resolved two keys: %+v, want exit code 0 and\n%s", got, want)
 	}
 }
@@ -85,10 +85,10 @@ func TestResolveAllFailsOverToTheNextNode(t *testing.T) {
 	defer node.Close()
 
 	args := []string{"resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "-o", "json", "--endpoints"}
-	if got := program.run(t, nil, "", append(args, leaderless.URL)...); got.code != exitUnavailable || !strings.Contains(got.stdout, `"resolved":0`) {
+	if got := program.Run(t, nil, "", append(args, leaderless.URL)...); got.Code != ExitUnavailable || !strings.Contains(got.Stdout, `"resolved":0`) {
 		t.Errorf("resolve --all-of at a node without a leader: %+v, want exit code 3 and none resolved", got)
 	}
-	if got := program.run(t, nil, "", append(args, leaderless.URL+","+node.URL)...); got.code != exitOK || !strings.Contains(got.stdout, `"resolved":300`) {
+	if got := program.Run(t, nil, "", append(args, leaderless.URL+","+node.URL)...); got.Code != ExitOK || !strings.Contains(got.Stdout, `"resolved":300`) {
 		t.Errorf("resolve --all-of with a second, working node: %+v, want exit code 0 and 300 resolved", got)
 	}
 	if len(sent) != 3 || strings.Count(sent[0], `"op"`) != 250 {
@@ -103,11 +103,11 @@ func TestBulkNotAppliedNeedsTheKeyCountConfirmed(t *testing.T) {
 	defer node.Close()
 	args := []string{"resolve", "--all-of", "default", "--verdict", "not_applied", "--reason", "r", "--actor", "alice", "--endpoints", node.URL}
 	for _, typed := range []string{"", "y\n", "2\n", "-3\n"} {
-		if got := program.run(t, nil, typed, args...); got.code != exitUsage || !strings.Contains(got.stderr, "nothing has changed") {
+		if got := program.Run(t, nil, typed, args...); got.Code != ExitUsage || !strings.Contains(got.Stderr, "nothing has changed") {
 			t.Errorf("not_applied for 3 keys, confirmed with %q: %+v, want exit code 2 and no change", typed, got)
 		}
 	}
-	if got := program.run(t, nil, "3\n", args...); got.code != exitOK || !strings.Contains(got.stdout, "not_applied  3\n") {
+	if got := program.Run(t, nil, "3\n", args...); got.Code != ExitOK || !strings.Contains(got.Stdout, "not_applied  3\n") {
 		t.Errorf("not_applied for 3 keys, confirmed with 3: %+v, want exit code 0 and 3 keys freed", got)
 	}
 }

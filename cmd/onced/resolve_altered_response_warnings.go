@@ -36,7 +36,7 @@ func alteredOnReplayWarnings(response jsontext.Value, ns *idem.Namespace) (chang
 		return []string{fmt.Sprintf(
 			"the response is larger than the %s bytes that the namespace %s keeps (maxResponseBytes), "+
 				"so callers get the verdict without it: from a gateway or middleware, 409 idempotency_duplicate",
-			formatThousands(*limit), ns.Name)}
+			FormatThousands(*limit), ns.Name)}
 	}
 	return changes
 }

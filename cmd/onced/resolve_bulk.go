@@ -33,7 +33,7 @@ func (b *bulkResolveFlags) addFlags(cmd *cobra.Command) {
 func refuseFlagsIfSet(cmd *cobra.Command, why string, flags ...string) error {
 	for _, name := range flags {
 		if cmd.Flags().Changed(name) {
-			return usageErrorf("--%s %s", name, why)
+			return UsageErrorf("--%s %s", name, why)
 		}
 	}
 	return nil
@@ -66,7 +66,7 @@ type keyWithResolveRefusal struct {
 
 // confirmFreeingKeys returns an error unless the user gives the number of keys that not_applied
 // would free. Without --yes-all it asks for the number.
-func (b *bulkResolveFlags) confirmFreeingKeys(a *app, keys []keyWithVerdict) error {
+func (b *bulkResolveFlags) confirmFreeingKeys(a *App, keys []keyWithVerdict) error {
 	n, effects, outdated := 0, 0, 0
 	for _, key := range keys {
 		switch {
@@ -89,16 +89,16 @@ func (b *bulkResolveFlags) confirmFreeingKeys(a *app, keys []keyWithVerdict) err
 	typed := b.yesAll
 	if typed == 0 {
 		if effects > 0 {
-			fmt.Fprintf(a.stderr, "\n%s of the %s keys to free have an effect id. "+
+			fmt.Fprintf(a.Stderr, "\n%s of the %s keys to free have an effect id. "+
 				"No attempt with that id may have run, not only the last.",
-				formatThousands(int64(effects)), formatThousands(int64(n)))
+				FormatThousands(int64(effects)), FormatThousands(int64(n)))
 		}
-		fmt.Fprintf(a.stderr, "\nnot_applied frees these keys: the next caller of each RUNS. "+
+		fmt.Fprintf(a.Stderr, "\nnot_applied frees these keys: the next caller of each RUNS. "+
 			"If one of them ran, or its request\nis still in flight, that is a double run. "+
 			"Type the number of keys to confirm: ")
-		line, _ := bufio.NewReader(a.stdin).ReadString('\n')
+		line, _ := bufio.NewReader(a.Stdin).ReadString('\n')
 		if !strings.HasSuffix(line, "\n") { // the input has ended, so the prompt's line is still open
-			fmt.Fprintln(a.stderr)
+			fmt.Fprintln(a.Stderr)
 		}
 		typed, _ = strconv.Atoi(strings.ReplaceAll(strings.TrimSpace(line), ",", ""))
 	}
@@ -110,23 +110,23 @@ func (b *bulkResolveFlags) confirmFreeingKeys(a *app, keys []keyWithVerdict) err
 	if typed == 0 {
 		given = "that number was not confirmed"
 	}
-	return &exitError{
-		exitUsage, fmt.Sprintf("nothing has changed: not_applied would free %d keys, and %s", n, given),
+	return &ExitError{
+		ExitUsage, fmt.Sprintf("nothing has changed: not_applied would free %d keys, and %s", n, given),
 		fmt.Sprintf("if all of them certainly did not run, and will not: --yes-all %d", n),
 	}
 }
 
 // resolveInBatches sends the verdicts in batches, one after the other. The keys of a namespace
 // should be next to each other.
-func (a *app) resolveInBatches(ctx context.Context, client *apiClient, keys []keyWithVerdict, done *bulkResolveResult) error {
+func (a *App) resolveInBatches(ctx context.Context, client *APIClient, keys []keyWithVerdict, done *bulkResolveResult) error {
 	for left := keys; len(left) > 0; {
 		size := nextResolveBatchSize(left)
 		if err := a.resolveBatch(ctx, client, left[:size], done); err != nil {
 			return err
 		}
 		left = left[size:]
-		if !client.out.json && size < len(keys) {
-			fmt.Fprintf(a.stderr, "%s of %s\n", formatThousands(int64(done.decidedCount())), formatThousands(int64(len(keys))))
+		if !client.Out.JSON && size < len(keys) {
+			fmt.Fprintf(a.Stderr, "%s of %s\n", FormatThousands(int64(done.decidedCount())), FormatThousands(int64(len(keys))))
 		}
 	}
 	return nil
@@ -152,7 +152,7 @@ type batchOperation struct {
 
 // resolveBatch settles some keys of one namespace. If a node cannot decide, it asks the next
 // one. That is safe, because the same verdict on the same attempt changes nothing the second time.
-func (a *app) resolveBatch(ctx context.Context, client *apiClient, keys []keyWithVerdict, done *bulkResolveResult) error {
+func (a *App) resolveBatch(ctx context.Context, client *APIClient, keys []keyWithVerdict, done *bulkResolveResult) error {
 	operations := make([]batchOperation, len(keys))
 	for i := range keys {
 		key := &keys[i]
@@ -160,25 +160,25 @@ func (a *app) resolveBatch(ctx context.Context, client *apiClient, keys []keyWit
 		operations[i].AllAttempts = key.verdict.AllAttempts && key.hasEffectID // the member needs feature level 3
 		operations[i].Key, operations[i].Token, operations[i].ExpectedVersion = &key.Key, &key.Token, &key.Version
 	}
-	body, err := marshalBody(map[string]any{"operations": operations})
+	body, err := MarshalBody(map[string]any{"operations": operations})
 	if err != nil {
 		return err
 	}
 
-	endpoints, err := client.loadEndpointsAndToken(a)
+	endpoints, err := client.LoadEndpointsAndToken(a)
 	if err != nil {
 		return err
 	}
 	earlier := *done
 	for i := range endpoints {
 		nodeClient := *client
-		nodeClient.endpointList = strings.Join(endpoints[i:], ",")
+		nodeClient.EndpointList = strings.Join(endpoints[i:], ",")
 		var r *apicall.Response
-		if r, err = nodeClient.do(ctx, a, "POST", namespaceAPIPath(keys[0].Namespace, "batch"), body, 0); err != nil {
+		if r, err = nodeClient.Do(ctx, a, "POST", NamespaceAPIPath(keys[0].Namespace, "batch"), body, 0); err != nil {
 			return err
 		}
 		*done = earlier // what the node before this one has settled is reported again
-		if err = done.addBatchResponse(r, keys); exitCodeForError(err) != exitUnavailable {
+		if err = done.addBatchResponse(r, keys); ExitCodeForError(err) != ExitUnavailable {
 			return err
 		}
 	}
@@ -194,7 +194,7 @@ func (b *bulkResolveResult) decidedCount() int {
 // one of somebody else. If body has no record, it assumes so.
 func wasResolvedByThisRequest(body jsontext.Value, verdict *idem.SettleRequest) bool {
 	var response idem.Answer
-	if unmarshalResponse(&apicall.Response{Body: body}, &response) != nil || response.Record == nil {
+	if UnmarshalResponse(&apicall.Response{Body: body}, &response) != nil || response.Record == nil {
 		return true
 	}
 	by := response.Record.Resolution
@@ -205,12 +205,12 @@ func wasResolvedByThisRequest(body jsontext.Value, verdict *idem.SettleRequest) 
 // keys, it returns that problem.
 func (b *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyWithVerdict) error {
 	var response idem.BatchAnswer
-	if err := unmarshalResponse(r, &response); err != nil {
+	if err := UnmarshalResponse(r, &response); err != nil {
 		return err
 	}
 	if len(response.Results) != len(keys) {
-		return &exitError{
-			exitInternal,
+		return &ExitError{
+			ExitInternal,
 			fmt.Sprintf("the node returned %d results for %d keys", len(response.Results), len(keys)),
 			"see what is left with: onced uncertain",
 		}
@@ -234,10 +234,10 @@ func (b *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyWith
 		}
 
 		problem := &apicall.Refusal{Status: result.Status}
-		if err := unmarshalResponse(&apicall.Response{Body: result.Body}, &problem.Problem); err != nil {
+		if err := UnmarshalResponse(&apicall.Response{Body: result.Body}, &problem.Problem); err != nil {
 			return err
 		}
-		if exitCodeForError(problem) == exitUnavailable {
+		if ExitCodeForError(problem) == ExitUnavailable {
 			undecided = problem
 			continue
 		}
@@ -261,24 +261,24 @@ func (b *bulkResolveResult) unresolvedCountLines(keys int) (lines []string) {
 		reasons[r.Code]++
 	}
 	for _, code := range slices.Sorted(maps.Keys(reasons)) {
-		lines = append(lines, fmt.Sprintf("unchanged, %s\t%s", code, formatThousands(int64(reasons[code]))))
+		lines = append(lines, fmt.Sprintf("unchanged, %s\t%s", code, FormatThousands(int64(reasons[code]))))
 	}
 	if left := keys - b.decidedCount(); left > 0 {
-		lines = append(lines, "not decided\t"+formatThousands(int64(left)))
+		lines = append(lines, "not decided\t"+FormatThousands(int64(left)))
 	}
 	return lines
 }
 
 // bulkResolveExitError returns the error with which the command ends. err is that of resolveInBatches.
-func (a *app) bulkResolveExitError(err error, done *bulkResolveResult, subject errorHintSubject) error {
+func (a *App) bulkResolveExitError(err error, done *bulkResolveResult, subject ErrorHintSubject) error {
 	if err != nil {
-		return a.explainCallError(err, subject, outputFormat{})
+		return a.ExplainCallError(err, subject, OutputFormat{})
 	}
 	if len(done.Refused) > 0 {
-		left := pluralize(len(done.Refused), "key was not resolved, and is unchanged",
+		left := Pluralize(len(done.Refused), "key was not resolved, and is unchanged",
 			"keys were not resolved, and are unchanged")
-		return &exitError{
-			exitConflict, left, "list the remaining keys: " + subject.commandLineWithNamespace("uncertain"),
+		return &ExitError{
+			ExitConflict, left, "list the remaining keys: " + subject.CommandLineWithNamespace("uncertain"),
 		}
 	}
 	return nil

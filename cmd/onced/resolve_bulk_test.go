@@ -13,7 +13,7 @@ func TestBulkResolveCountsAPartlyFailedBatch(t *testing.T) {
 	done := &bulkResolveResult{}
 	r := &apicall.Response{Body: []byte(`{"results":[{"status":200,"body":{}},{"status":503,"body":{"code":"idempotency_unavailable","status":503}}]}`)}
 	err := done.addBatchResponse(r, []keyWithVerdict{{verdict: &idem.SettleRequest{}}, {verdict: &idem.SettleRequest{}}})
-	if exitCodeForError(err) != exitUnavailable || done.Resolved != 1 || done.decidedCount() != 1 {
+	if ExitCodeForError(err) != ExitUnavailable || done.Resolved != 1 || done.decidedCount() != 1 {
 		t.Errorf("a batch with one success and one 503: error %v, result %+v; want unavailable, and one key resolved",
 			err, done)
 	}

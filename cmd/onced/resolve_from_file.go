@@ -21,9 +21,9 @@ import (
 
 // verdictFileResolver is resolve --from: it gives each key of an export the verdict in its row.
 type verdictFileResolver struct {
-	*app
+	*App
 	bulkResolveFlags
-	client    *apiClient
+	client    *APIClient
 	path      string
 	namespace string             // if it is set, every verdict must be for this namespace
 	common    idem.SettleRequest // what all verdicts share
@@ -49,16 +49,16 @@ func (f *verdictFileResolver) run(cmd *cobra.Command) error {
 		return err
 	}
 	if f.badRows > 0 {
-		return &exitError{
-			exitUsage,
-			fmt.Sprintf("nothing has changed: %s rows of the file are wrong", formatThousands(int64(f.badRows))),
+		return &ExitError{
+			ExitUsage,
+			fmt.Sprintf("nothing has changed: %s rows of the file are wrong", FormatThousands(int64(f.badRows))),
 			"correct them, or leave their verdict empty",
 		}
 	}
 
 	report := f.countVerdicts()
 	f.warnOfMissingOrChangedResponses(report)
-	if !f.client.out.json {
+	if !f.client.Out.JSON {
 		if err := f.printVerdictCounts(report); err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func (f *verdictFileResolver) run(cmd *cobra.Command) error {
 
 	var err error
 	if !f.dryRun {
-		if err := f.confirmFreeingKeys(f.app, f.keys); err != nil {
+		if err := f.confirmFreeingKeys(f.App, f.keys); err != nil {
 			return err
 		}
 		err = f.resolveInBatches(ctx, f.client, f.keys, &report.bulkResolveResult)
@@ -75,12 +75,12 @@ func (f *verdictFileResolver) run(cmd *cobra.Command) error {
 	if printErr := f.printResult(report); printErr != nil {
 		return printErr
 	}
-	return f.bulkResolveExitError(err, &report.bulkResolveResult, errorHintSubject{verb: "settle", namespace: f.namespace})
+	return f.bulkResolveExitError(err, &report.bulkResolveResult, ErrorHintSubject{Verb: "settle", Namespace: f.namespace})
 }
 
 func (f *verdictFileResolver) checkFlags(cmd *cobra.Command) error {
 	if f.path == "" {
-		return usageErrorf("--from is empty: give a FILE, or - for standard input")
+		return UsageErrorf("--from is empty: give a FILE, or - for standard input")
 	}
 	for _, err := range []error{
 		refuseFlagsIfSet(cmd, "is for one KEY, not for --from",
@@ -95,18 +95,18 @@ func (f *verdictFileResolver) checkFlags(cmd *cobra.Command) error {
 		}
 	}
 	if err := cmp.Or(idem.CheckReason(f.common.Reason), idem.CheckActor(f.common.Actor)); err != nil {
-		return usageErrorf("--%s", err.Detail)
+		return UsageErrorf("--%s", err.Detail)
 	}
 	return nil
 }
 
 // readVerdicts takes the verdicts from the file, and reports each row that is wrong in itself.
 func (f *verdictFileResolver) readVerdicts() error {
-	in := f.stdin
+	in := f.Stdin
 	if f.path != "-" {
 		file, err := os.Open(f.path)
 		if err != nil {
-			return usageErrorf("--from: %v", err)
+			return UsageErrorf("--from: %v", err)
 		}
 		defer file.Close()
 		in = file
@@ -125,8 +125,8 @@ func (f *verdictFileResolver) readVerdicts() error {
 		}
 	}
 	if !errors.Is(err, io.EOF) {
-		return &exitError{
-			exitUsage,
+		return &ExitError{
+			ExitUsage,
 			"nothing has changed: --from: " + err.Error(),
 			"the file is an export of onced uncertain -o csv, with its columns verdict and response filled in",
 		}
@@ -195,7 +195,7 @@ func (f *verdictFileResolver) checkVerdictsAgainstCluster(ctx context.Context) e
 				ns, err = f.fetchNamespace(ctx, key.Namespace)
 			}
 			if err != nil {
-				return f.explainCallError(err, errorHintSubject{verb: "uncertain", namespace: key.Namespace}, f.client.out)
+				return f.ExplainCallError(err, ErrorHintSubject{Verb: "uncertain", Namespace: key.Namespace}, f.client.Out)
 			}
 		}
 
@@ -222,15 +222,15 @@ var errHeldVerdict = errors.New(
 		"import the ledger and open the namespace first, then export again")
 
 func (f *verdictFileResolver) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
-	lookup := newStrongKeyFinder(f.app, f.client)
-	return lookup.fetchNamespace(ctx, name)
+	lookup := NewStrongKeyFinder(f.App, f.client)
+	return lookup.FetchNamespace(ctx, name)
 }
 
 func (f *verdictFileResolver) fetchUncertainRecords(ctx context.Context, namespace string) (map[string]*idem.Record, error) {
 	list := uncertainKeyLister{
-		app:       f.app,
+		App:       f.App,
 		client:    f.client,
-		reader:    &readerWithConsistencyFlag{consistency: "strong"},
+		reader:    &ReaderWithConsistencyFlag{Consistency: "strong"},
 		namespace: namespace,
 	}
 	page, err := list.fetchRecords(ctx, noLimit)
@@ -262,5 +262,5 @@ func (f *verdictFileResolver) rejectRowOnError(line int, fault error) {
 
 func (f *verdictFileResolver) rejectRow(wrong *outcomefile.LineError) {
 	f.badRows++
-	fmt.Fprintln(f.stderr, cmdline.Printable(escapeTabsAndNewlines(wrong.Error())))
+	fmt.Fprintln(f.Stderr, cmdline.Printable(escapeTabsAndNewlines(wrong.Error())))
 }

@@ -78,11 +78,11 @@ func (f *verdictFileResolver) countVerdicts() *verdictFileReport {
 
 func (f *verdictFileResolver) warnOfMissingOrChangedResponses(report *verdictFileReport) {
 	if count := report.Verdicts["committed"]; count.WithResponse < count.Keys {
-		fmt.Fprintln(f.stderr, strings.Replace(noResponseWarning, "A commit without --response records none",
+		fmt.Fprintln(f.Stderr, strings.Replace(noResponseWarning, "A commit without --response records none",
 			"For a committed row without a response none is recorded", 1))
 	}
 	for _, c := range f.changedResponses {
-		fmt.Fprintf(f.stderr, "warning: line %d: %s: %s\n", c.Line, c.Key, cmdline.Printable(c.Why))
+		fmt.Fprintf(f.Stderr, "warning: line %d: %s: %s\n", c.Line, c.Key, cmdline.Printable(c.Why))
 	}
 }
 
@@ -90,8 +90,8 @@ func (f *verdictFileResolver) printVerdictCounts(report *verdictFileReport) erro
 	lines := []string{"VERDICT\tKEYS\tWITH A RESPONSE\tWITH AN EFFECT ID"}
 	for _, verdict := range verdicts {
 		count := report.Verdicts[verdict]
-		lines = append(lines, verdict+"\t"+formatThousands(int64(count.Keys))+"\t"+
-			formatThousands(int64(count.WithResponse))+"\t"+formatThousands(int64(count.WithEffectID)))
+		lines = append(lines, verdict+"\t"+FormatThousands(int64(count.Keys))+"\t"+
+			FormatThousands(int64(count.WithResponse))+"\t"+FormatThousands(int64(count.WithEffectID)))
 	}
 	lines = append(lines, "")
 	if sample := report.SampleResponse; sample != nil {
@@ -99,56 +99,56 @@ func (f *verdictFileResolver) printVerdictCounts(report *verdictFileReport) erro
 			"  "+sample.printable(), "")
 	}
 	if report.WithoutVerdict > 0 {
-		lines = append(lines, "no verdict, so they stay as they are: "+formatThousands(int64(report.WithoutVerdict)))
+		lines = append(lines, "no verdict, so they stay as they are: "+FormatThousands(int64(report.WithoutVerdict)))
 	}
 	if len(f.changedResponses) > 0 {
 		lines = append(lines, "warnings about responses, which cannot be replaced later: "+
-			formatThousands(int64(len(f.changedResponses))))
+			FormatThousands(int64(len(f.changedResponses))))
 	}
 	if report.Outdated > 0 {
 		lines = append(lines,
-			"resolved or changed since the export, so they stay as they are: "+formatThousands(int64(report.Outdated)))
+			"resolved or changed since the export, so they stay as they are: "+FormatThousands(int64(report.Outdated)))
 	}
-	return printTable(f.stdout, lines...)
+	return PrintTable(f.Stdout, lines...)
 }
 
 func (s *sampleResponse) printable() string {
 	text := []rune(compactJSON(s.Response))
 	shown := cmdline.Printable(string(text[:min(len(text), sampleLength)]))
 	if more := len(text) - sampleLength; more > 0 {
-		shown += " and " + formatThousands(int64(more)) + " more characters"
+		shown += " and " + FormatThousands(int64(more)) + " more characters"
 	}
 	return shown
 }
 
 func (f *verdictFileResolver) printResult(report *verdictFileReport) error {
-	if f.client.out.json {
-		return f.printJSON(report)
+	if f.client.Out.JSON {
+		return f.PrintJSON(report)
 	}
 
 	if f.dryRun {
 		for _, key := range f.keys {
 			if key.outdated {
-				fmt.Fprintf(f.stderr, "line %d: %s: resolved or changed since the export\n", key.line, key.Key)
+				fmt.Fprintf(f.Stderr, "line %d: %s: resolved or changed since the export\n", key.line, key.Key)
 			}
 		}
-		_, err := fmt.Fprintf(f.stdout, "nothing has changed; without --dry-run %s keys are resolved\n",
-			formatThousands(int64(report.Uncertain)))
+		_, err := fmt.Fprintf(f.Stdout, "nothing has changed; without --dry-run %s keys are resolved\n",
+			FormatThousands(int64(report.Uncertain)))
 		return err
 	}
 
 	for _, r := range report.Refused {
-		fmt.Fprintf(f.stderr, "line %d: %s: skipped: %s (%s)\n", r.Line, r.Key, r.Detail, r.Code)
+		fmt.Fprintf(f.Stderr, "line %d: %s: skipped: %s (%s)\n", r.Line, r.Key, r.Detail, r.Code)
 	}
 
-	lines := []string{"resolved\t" + formatThousands(int64(report.Resolved))}
+	lines := []string{"resolved\t" + FormatThousands(int64(report.Resolved))}
 	for _, verdict := range verdicts {
 		if n := report.byVerdict[verdict]; n > 0 {
-			lines = append(lines, "  "+verdict+"\t"+formatThousands(int64(n)))
+			lines = append(lines, "  "+verdict+"\t"+FormatThousands(int64(n)))
 		}
 	}
 	if report.Before > 0 {
-		lines = append(lines, "had this verdict already\t"+formatThousands(int64(report.Before)))
+		lines = append(lines, "had this verdict already\t"+FormatThousands(int64(report.Before)))
 	}
-	return printTable(f.stdout, append(lines, report.unresolvedCountLines(len(f.keys))...)...)
+	return PrintTable(f.Stdout, append(lines, report.unresolvedCountLines(len(f.keys))...)...)
 }

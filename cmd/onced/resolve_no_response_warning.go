@@ -17,8 +17,8 @@ A retry does not run either way. Without a response it gets:
 
 // warnOfCommitWithoutResponse says what callers will get, before a commit without a response. It asks
 // nothing, because scripts run the same command.
-func (a *app) warnOfCommitWithoutResponse(verdict *idem.SettleRequest) {
+func (a *App) warnOfCommitWithoutResponse(verdict *idem.SettleRequest) {
 	if verdict.Verdict == "committed" && verdict.Response == nil {
-		fmt.Fprint(a.stderr, noResponseWarning+"\n")
+		fmt.Fprint(a.Stderr, noResponseWarning+"\n")
 	}
 }

@@ -17,7 +17,7 @@ func clusterWithUncertainKeys(t *testing.T, n int) *oncedtest.Cluster {
 	t.Helper()
 	cluster := oncedtest.New(t)
 	for i := range n {
-		postToCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":"order-%04d","lease":"1s"}`, i+1))
+		PostToCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":"order-%04d","lease":"1s"}`, i+1))
 	}
 	cluster.Advance(time.Minute)
 	return cluster
@@ -52,10 +52,10 @@ func TestResolveByProbeAppliesOnlyFinalVerdicts(t *testing.T) {
 		status string
 		told   string
 	}{
-		{`{"verdict":"committed","response":{"id":7}}`, exitOK, "committed", "resolved"},
-		{`{"verdict":"not_applied","final":true}`, exitOK, "released", "resolved"},
-		{`{"verdict":"not_applied"}`, exitUncertain, "uncertain", "--verdict"},
-		{`<p>Welcome`, exitUncertain, "uncertain", "--verdict"},
+		{`{"verdict":"committed","response":{"id":7}}`, ExitOK, "committed", "resolved"},
+		{`{"verdict":"not_applied","final":true}`, ExitOK, "released", "resolved"},
+		{`{"verdict":"not_applied"}`, ExitUncertain, "uncertain", "--verdict"},
+		{`<p>Welcome`, ExitUncertain, "uncertain", "--verdict"},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
 		if _, err := cluster.Client().Reserve(t.Context(), client.ReserveRequest{Key: key}); err != nil {
@@ -64,14 +64,14 @@ func TestResolveByProbeAppliesOnlyFinalVerdicts(t *testing.T) {
 		cluster.Advance(time.Hour)
 
 		says = c.says
-		got := program.run(t, []string{"ONCED_ENDPOINTS=" + api.URL}, "", "resolve", key, "--probe", service.URL, "--actor", "alice")
-		if got.code != c.code || !strings.Contains(got.stderr, "200 OK\n"+c.says) || !strings.Contains(got.stdout+got.stderr, c.told) {
+		got := program.Run(t, []string{"ONCED_ENDPOINTS=" + api.URL}, "", "resolve", key, "--probe", service.URL, "--actor", "alice")
+		if got.Code != c.code || !strings.Contains(got.Stderr, "200 OK\n"+c.says) || !strings.Contains(got.Stdout+got.Stderr, c.told) {
 			t.Errorf("resolve --probe with the response %s: %+v, want exit code %d, that response and %q",
 				c.says, got, c.code, c.told)
 		}
 
 		rec, err := cluster.Client().Get(t.Context(), client.GetRequest{Key: key})
-		if err != nil || rec.Status != c.status || c.code == exitOK && rec.Resolution.Actor != "alice" {
+		if err != nil || rec.Status != c.status || c.code == ExitOK && rec.Resolution.Actor != "alice" {
 			t.Errorf("record after the probe's response %s: %+v, %v; want %s, and alice as the actor of a resolve",
 				c.says, rec, err, c.status)
 		}
@@ -88,17 +88,17 @@ func TestResolveDuringALeaseAdvisesStoppingTheHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	advisesToStop := func() bool {
-		got := program.run(t, nil, "", "resolve", "order-0001", "--token", claim.Claim.Token, "--verdict", "not_applied",
+		got := program.Run(t, nil, "", "resolve", "order-0001", "--token", claim.Claim.Token, "--verdict", "not_applied",
 			"--reason", "r", "--actor", "a", "--endpoints", node.URL)
-		if !strings.Contains(got.stderr, "see when its lease expires") {
+		if !strings.Contains(got.Stderr, "see when its lease expires") {
 			t.Fatalf("resolve during a lease: %+v, want the hint to see when the lease expires", got)
 		}
-		return strings.Contains(got.stderr, "stop the holder, and then look for the effect")
+		return strings.Contains(got.Stderr, "stop the holder, and then look for the effect")
 	}
 	if !advisesToStop() {
 		t.Error("resolve advises only to wait for a lease that may never end, want the advice to stop the holder")
 	}
-	postToCluster(t, cluster, "doubt", `{"key":"order-0001","token":"`+claim.Claim.Token+`","reason":"timeout"}`)
+	PostToCluster(t, cluster, "doubt", `{"key":"order-0001","token":"`+claim.Claim.Token+`","reason":"timeout"}`)
 	if advisesToStop() {
 		t.Error("resolve advises to stop a holder that has already reported a doubt")
 	}

@@ -31,7 +31,7 @@ func checkResponseIsReplayable(verdict *idem.SettleRequest, r *idem.Record, ns *
 	}
 	if limit, size := ns.Policy.MaxResponseBytes, int64(len(compactJSON(response))); limit != nil && size > *limit {
 		return fmt.Errorf("the response has %s bytes, and the namespace %s keeps only %s (maxResponseBytes): "+
-			"shorten it, or give none", formatThousands(size), ns.Name, formatThousands(*limit))
+			"shorten it, or give none", FormatThousands(size), ns.Name, FormatThousands(*limit))
 	}
 	if response.Kind() == 'n' && (r.SentKey != "" || httpOperation.MatchString(r.Operation)) {
 		return errors.New("a gateway or middleware cannot replay the response null: give a body, or no response")
@@ -54,39 +54,39 @@ func isExecResult(response jsontext.Value) bool {
 }
 
 // refuseUnreplayableResponse checks the response of one verdict for uncertain records of one namespace.
-func (a *app) refuseUnreplayableResponse(
-	ctx context.Context, client *apiClient, subject errorHintSubject, verdict *idem.SettleRequest, records []idem.Record,
+func (a *App) refuseUnreplayableResponse(
+	ctx context.Context, client *APIClient, subject ErrorHintSubject, verdict *idem.SettleRequest, records []idem.Record,
 ) error {
 	if verdict.Response == nil {
 		return nil
 	}
-	lookup := newStrongKeyFinder(a, client)
-	ns, err := lookup.fetchNamespace(ctx, subject.namespace)
+	lookup := NewStrongKeyFinder(a, client)
+	ns, err := lookup.FetchNamespace(ctx, subject.Namespace)
 	if err != nil {
-		return a.explainCallError(err, subject, client.out)
+		return a.ExplainCallError(err, subject, client.Out)
 	}
 	for i := range records {
 		if err := checkResponseIsReplayable(verdict, &records[i], ns); err != nil {
-			return usageErrorf("nothing has changed: %s: %v", records[i].Key, err)
+			return UsageErrorf("nothing has changed: %s: %v", records[i].Key, err)
 		}
 	}
 	if rule := ns.Policy.OnDuplicate; rule != nil && *rule == "reject" {
-		fmt.Fprintf(a.stderr, "warning: the namespace %s rejects duplicates, so retries get idempotency_duplicate, and not this response\n", ns.Name)
+		fmt.Fprintf(a.Stderr, "warning: the namespace %s rejects duplicates, so retries get idempotency_duplicate, and not this response\n", ns.Name)
 	}
 	return nil
 }
 
 // refuseUnreplayableResponseForKey is refuseUnreplayableResponse for the key of subject. If that key is not
 // uncertain, the resolve itself says what has become of it.
-func (a *app) refuseUnreplayableResponseForKey(
-	ctx context.Context, client *apiClient, subject errorHintSubject, verdict *idem.SettleRequest,
+func (a *App) refuseUnreplayableResponseForKey(
+	ctx context.Context, client *APIClient, subject ErrorHintSubject, verdict *idem.SettleRequest,
 ) error {
 	if verdict.Response == nil {
 		return nil
 	}
-	record, err := client.fetchRecordIfExists(ctx, a, subject.namespace, subject.key)
+	record, err := client.FetchRecordIfExists(ctx, a, subject.Namespace, subject.Key)
 	if err != nil {
-		return a.explainCallError(err, subject, client.out)
+		return a.ExplainCallError(err, subject, client.Out)
 	}
 	if record == nil || record.Status != "uncertain" && record.Status != "released" {
 		return nil

@@ -32,7 +32,7 @@ func TestClusterScripts(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			t := env.T().(testing.TB)
 			env.Values["test"] = t
-			endpoints, _ := program.startDevCluster(t, "--port", strconv.Itoa(freePortBlock(t, 3)))
+			endpoints, _ := program.StartDevCluster(t, "--port", strconv.Itoa(FreePortBlock(t, 3)))
 			env.Setenv("ONCED_ENDPOINTS", strings.Join(endpoints, ","))
 			for i, e := range endpoints {
 				env.Setenv("N"+strconv.Itoa(i+1), e)

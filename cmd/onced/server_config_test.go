@@ -10,8 +10,8 @@ import (
 // serverDefaultsWithOverrides gives the defaults of all settings, changed by "name=value".
 func serverDefaultsWithOverrides(changes ...string) map[string]string {
 	values := map[string]string{}
-	for _, s := range serverSettings {
-		values[s.name] = s.defaultValue
+	for _, s := range Settings {
+		values[s.Name] = s.Default
 	}
 	values["data-dir"] = "d"
 	for _, c := range changes {
@@ -60,7 +60,7 @@ func TestServerConfigRefusesInvalidSettings(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			_, err := server.ParseConfig(serverDefaultsWithOverrides(strings.Fields(tc.changes)...))
-			if e := asExitError(err); e == nil || e.code != exitRefused || !strings.Contains(e.msg+" "+e.hint, tc.message) {
+			if e := AsExitError(err); e == nil || e.Code != ExitRefused || !strings.Contains(e.Message+" "+e.Hint, tc.message) {
 				t.Errorf("got %#v, want exit 78 and %q", err, tc.message)
 			}
 		})
@@ -90,7 +90,7 @@ func TestServerConfigDerivesAdvertisedAddresses(t *testing.T) {
 // Callers need credentials over TLS, and wherever there is a first token.
 func TestCredentialsAreRequiredWithTLSOrABootstrapToken(t *testing.T) {
 	t.Parallel()
-	hash := "bootstrap-token-hash=" + hashSecretHex("a token")
+	hash := "bootstrap-token-hash=" + HashSecretHex("a token")
 	for _, tc := range []struct {
 		changes []string
 		want    bool

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"sort"
+	"strconv"
 	"strings"
 
 	"github.com/knadh/koanf/parsers/toml/v2"
@@ -26,24 +27,24 @@ var clientEnvVariables = []string{
 	"ONCED_EFFECT_ID", "ONCED_LINEAGE",
 }
 
-// envVariableName returns the environment variable of a setting.
-func envVariableName(name string) string {
+// EnvVariableName returns the environment variable of a setting.
+func EnvVariableName(name string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 }
 
-func addSettingFlags(cmd *cobra.Command, settings []serverSetting) {
+func AddFlags(cmd *cobra.Command, settings []Setting) {
 	cmd.Flags().SortFlags = false
 	for _, s := range settings {
-		if s.isBool {
-			cmd.Flags().Bool(s.name, s.defaultValue == "true", s.usage)
+		if s.IsBool {
+			cmd.Flags().Bool(s.Name, s.Default == "true", s.Usage)
 			continue
 		}
-		cmd.Flags().String(s.name, s.defaultValue, s.usage)
-		cmd.Flag(s.name).Hidden = s.forTests
+		cmd.Flags().String(s.Name, s.Default, s.Usage)
+		cmd.Flag(s.Name).Hidden = s.ForTests
 	}
 }
 
-func addConfigFlag(cmd *cobra.Command, configFile *string) {
+func AddConfigFlag(cmd *cobra.Command, configFile *string) {
 	cmd.Flags().StringVar(configFile, "config", "", "TOML file with these settings; an archive.env beside it is read too; also ONCED_CONFIG")
 }
 
@@ -60,25 +61,25 @@ var listSettings = []string{"cluster", "learners"}
 // removedEnvVariable matches a variable that was a setting. Other unknown variables only get a warning.
 var removedEnvVariable = regexp.MustCompile(`^ONCED_LOG_STORE=.`)
 
-// loadSettings combines flags, environment and file. It returns a warning for each
+// Load combines flags, environment and file. It returns a warning for each
 // ONCED_ variable that is unknown. These are not errors, because orchestrators set such
 // variables.
-func loadSettings(
-	cmd *cobra.Command, settings []serverSetting, configFile string, environ []string,
+func Load(
+	cmd *cobra.Command, settings []Setting, configFile string, environ []string,
 ) (values map[string]string, warnings []string, err error) {
 	known := map[string]bool{}
 	names := make([]string, 0, len(settings))
 	for _, s := range settings {
-		known[s.name] = true
-		if !s.forTests {
-			names = append(names, s.name)
+		known[s.Name] = true
+		if !s.ForTests {
+			names = append(names, s.Name)
 		}
 	}
 
 	if slices.ContainsFunc(environ, removedEnvVariable.MatchString) {
-		return nil, nil, startRefusedErrorf("ONCED_LOG_STORE is no longer a setting: remove it, which changes nothing")
+		return nil, nil, StartRefusedErrorf("ONCED_LOG_STORE is no longer a setting: remove it, which changes nothing")
 	}
-	if warning := cmd.Annotations[repeatedFlagsWarning]; warning != "" {
+	if warning := cmd.Annotations[RepeatedFlagsWarning]; warning != "" {
 		warnings = append(warnings, warning)
 	}
 
@@ -91,30 +92,30 @@ func loadSettings(
 				text, _ := textfile.Read(configFile)
 				err = fmt.Errorf("%w (line %d)%s", err, line, textfile.LookalikeHint(text, line))
 			}
-			return nil, nil, startRefusedErrorf("--config %s: %v", configFile, err)
+			return nil, nil, StartRefusedErrorf("--config %s: %v", configFile, err)
 		}
 
 		for _, key := range k.Keys() {
 			if known[key] {
 				continue
 			}
-			msg := fmt.Sprintf("--config %s: unknown key %s", configFile, quote(key))
-			if near := suggestSpelling(key, names); near != "" {
-				return nil, nil, &exitError{exitRefused, msg, "did you mean: " + near}
+			msg := fmt.Sprintf("--config %s: unknown key %s", configFile, strconv.Quote(key))
+			if near := SuggestSpelling(key, names); near != "" {
+				return nil, nil, &ExitError{ExitRefused, msg, "did you mean: " + near}
 			}
-			return nil, nil, &exitError{exitRefused, msg, "the keys are the flags of: onced server --help"}
+			return nil, nil, &ExitError{ExitRefused, msg, "the keys are the flags of: onced server --help"}
 		}
 
 		for _, s := range settings {
-			if _, isList := k.Get(s.name).([]any); isList && !slices.Contains(listSettings, s.name) {
-				return nil, nil, &exitError{
-					exitRefused, fmt.Sprintf("--config %s: %s takes one value, and not a list", configFile, s.name),
-					fmt.Sprintf("if a node has run with this file, it has used %s = %q", s.name, k.String(s.name)),
+			if _, isList := k.Get(s.Name).([]any); isList && !slices.Contains(listSettings, s.Name) {
+				return nil, nil, &ExitError{
+					ExitRefused, fmt.Sprintf("--config %s: %s takes one value, and not a list", configFile, s.Name),
+					fmt.Sprintf("if a node has run with this file, it has used %s = %q", s.Name, k.String(s.Name)),
 				}
 			}
-			if path := k.String(s.name); s.isPathValue(path) && !filepath.IsAbs(path) {
-				if err := k.Set(s.name, filepath.Join(filepath.Dir(configFile), path)); err != nil {
-					return nil, nil, startRefusedErrorf("--config %s: %s: %v", configFile, s.name, err)
+			if path := k.String(s.Name); s.IsPathValue(path) && !filepath.IsAbs(path) {
+				if err := k.Set(s.Name, filepath.Join(filepath.Dir(configFile), path)); err != nil {
+					return nil, nil, StartRefusedErrorf("--config %s: %s: %v", configFile, s.Name, err)
 				}
 			}
 		}
@@ -129,7 +130,7 @@ func loadSettings(
 				parts[i] = fmt.Sprint(m)
 			}
 			if err := k.Set(name, strings.Join(parts, ",")); err != nil {
-				return nil, nil, startRefusedErrorf("--config %s: %s: %v", configFile, name, err)
+				return nil, nil, StartRefusedErrorf("--config %s: %s: %v", configFile, name, err)
 			}
 		}
 	}
@@ -140,7 +141,7 @@ func loadSettings(
 		TransformFunc: func(name, value string) (string, any) {
 			key := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, envPrefix), "_", "-"))
 			switch {
-			case known[key] && name == envVariableName(key):
+			case known[key] && name == EnvVariableName(key):
 				if value == "" { // the same as unset, as in most shells and orchestrators
 					return "", nil
 				}
@@ -149,19 +150,19 @@ func loadSettings(
 				return "", nil
 			}
 			warning := "unknown environment variable " + name + " is ignored"
-			if near := suggestSpelling(key, names); near != "" {
-				warning += "; did you mean " + envVariableName(near) + "?"
+			if near := SuggestSpelling(key, names); near != "" {
+				warning += "; did you mean " + EnvVariableName(near) + "?"
 			}
 			warnings = append(warnings, warning)
 			return "", nil
 		},
 	}), nil); err != nil {
-		return nil, nil, startRefusedErrorf("environment: %v", err)
+		return nil, nil, StartRefusedErrorf("environment: %v", err)
 	}
 	sort.Strings(warnings)
 
 	if err := k.Load(posflag.Provider(cmd.Flags(), ".", k), nil); err != nil {
-		return nil, nil, startRefusedErrorf("flags: %v", err)
+		return nil, nil, StartRefusedErrorf("flags: %v", err)
 	}
 
 	values = map[string]string{}

@@ -2,12 +2,12 @@ package main
 
 import "strings"
 
-// suggestSpelling returns the known word that s most likely stands for, or "" if none is close.
-func suggestSpelling(s string, known []string) string {
+// SuggestSpelling returns the known word that s most likely stands for, or "" if none is close.
+func SuggestSpelling(s string, known []string) string {
 	s = strings.ToLower(strings.ReplaceAll(s, "_", "-"))
 	best, bestDistance := "", 1+len(s)/3
 	for _, k := range known {
-		if d := editDistance(s, k); d <= bestDistance && (best == "" || d < bestDistance) {
+		if d := EditDistance(s, k); d <= bestDistance && (best == "" || d < bestDistance) {
 			best, bestDistance = k, d
 		}
 	}
@@ -21,8 +21,8 @@ func suggestSpelling(s string, known []string) string {
 	return best
 }
 
-// editDistance returns the Levenshtein distance, in bytes.
-func editDistance(a, b string) int {
+// EditDistance returns the Levenshtein distance, in bytes.
+func EditDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,10 +19,10 @@ import (
 	"github.com/onced/onced/internal/apicall"
 )
 
-func (a *app) statusCommand() *cobra.Command {
+func (a *App) statusCommand() *cobra.Command {
 	var (
-		client apiClient
-		reader readerWithConsistencyFlag
+		client APIClient
+		reader ReaderWithConsistencyFlag
 		watch  bool
 	)
 	cmd := &cobra.Command{
@@ -35,20 +36,20 @@ onced check ready.
 		Example: "  onced status\n  onced status --watch",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			show := func(a *app) error {
+			show := func(a *App) error {
 				freshReader := reader
 				return a.showStatus(cmd.Context(), &client, &freshReader)
 			}
 			if watch {
-				return a.runWatchLoop(cmd.Context(), show)
+				return a.RunWatchLoop(cmd.Context(), show)
 			}
 			return show(a)
 		},
 	}
 	cmd.Flags().SortFlags = false
-	addWatchFlag(cmd, &watch)
-	reader.addFlag(cmd)
-	client.addFlags(cmd)
+	AddWatchFlag(cmd, &watch)
+	reader.AddFlag(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
@@ -58,45 +59,45 @@ type statsResponse struct {
 	Held       []httpapi.Hold                    `json:"held"`
 }
 
-func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerWithConsistencyFlag) error {
-	subject := errorHintSubject{verb: "status"}
-	client, nodes, err := a.findNodeThatKnowsLeader(ctx, client)
+func (a *App) showStatus(ctx context.Context, client *APIClient, reader *ReaderWithConsistencyFlag) error {
+	subject := ErrorHintSubject{Verb: "status"}
+	client, nodes, err := a.FindNodeThatKnowsLeader(ctx, client)
 	if err != nil {
-		return a.explainCallError(err, subject, client.out)
+		return a.ExplainCallError(err, subject, client.Out)
 	}
 	var cluster idem.ClusterStatus
-	if err := unmarshalResponse(nodes, &cluster); err != nil {
+	if err := UnmarshalResponse(nodes, &cluster); err != nil {
 		return err
 	}
 
-	if !canCommitWrites(&cluster) && reader.consistency == "" {
-		reader.consistency = "local" // a strong read needs a write
+	if !CanCommitWrites(&cluster) && reader.Consistency == "" {
+		reader.Consistency = "local" // a strong read needs a write
 	}
 	limit := "100" // to find the oldest that a retry will settle
-	if client.out.json {
+	if client.Out.JSON {
 		limit = "1"
 	}
 	// A node that is behind lists no keys. An operator needs the state of the nodes most of all then.
 	var uncertain *apicall.Response
 	var whyUnlisted string
-	if cluster.ClockWait != "" && !client.out.json { // the refusal would take seconds
+	if cluster.ClockWait != "" && !client.Out.JSON { // the refusal would take seconds
 		whyUnlisted = "the cluster waits for NTP"
 	} else {
-		uncertain, err = reader.get(ctx, a, client, "/v1/uncertain", newQuery("limit", limit))
+		uncertain, err = reader.Get(ctx, a, client, "/v1/uncertain", NewQuery("limit", limit))
 	}
-	if refusal, ok := errors.AsType[*apicall.Refusal](err); ok && refusal.Problem.Code == idem.CodeUnavailable && !client.out.json {
+	if refusal, ok := errors.AsType[*apicall.Refusal](err); ok && refusal.Problem.Code == idem.CodeUnavailable && !client.Out.JSON {
 		whyUnlisted = cmp.Or(refusal.Problem.Detail, string(refusal.Problem.Code))
 	} else if err != nil {
-		return a.explainCallError(err, subject, client.out)
+		return a.ExplainCallError(err, subject, client.Out)
 	}
 
-	records, err := client.do(ctx, a, "GET", "/v1/stats", nil, 0)
+	records, err := client.Do(ctx, a, "GET", "/v1/stats", nil, 0)
 	if err != nil {
-		return a.explainCallError(err, subject, client.out)
+		return a.ExplainCallError(err, subject, client.Out)
 	}
 
-	if client.out.json {
-		return a.printJSON(struct {
+	if client.Out.JSON {
+		return a.PrintJSON(struct {
 			Cluster   jsontext.Value `json:"cluster"`
 			Uncertain jsontext.Value `json:"uncertain"`
 			Stats     jsontext.Value `json:"stats"`
@@ -104,28 +105,28 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 	}
 
 	var stats statsResponse
-	if err := unmarshalResponse(records, &stats); err != nil {
+	if err := UnmarshalResponse(records, &stats); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stdout, "%s\n\n", healthLineWithHeldNamespaces(&cluster, stats.Held, records.Time()))
+	fmt.Fprintf(a.Stdout, "%s\n\n", healthLineWithHeldNamespaces(&cluster, stats.Held, records.Time()))
 	a.printNodeHealthTable(&cluster)
 	a.printClusterWarnings(cluster.Warnings)
 
 	if cluster.Lineage != "" {
-		fmt.Fprintf(a.stdout, "\nLineage: %s\n", cluster.Lineage)
+		fmt.Fprintf(a.Stdout, "\nLineage: %s\n", cluster.Lineage)
 		if cluster.ClusterID != cluster.Lineage && cluster.ClusterID != "" { // as after a restore
-			fmt.Fprintf(a.stdout, "Cluster id: %s\n", cluster.ClusterID)
+			fmt.Fprintf(a.Stdout, "Cluster id: %s\n", cluster.ClusterID)
 		}
 	}
 	if cluster.Encryption != nil {
-		fmt.Fprintf(a.stdout, "\n%s\n", encryptionStatusLine(cluster.Encryption))
+		fmt.Fprintf(a.Stdout, "\n%s\n", EncryptionStatusLine(cluster.Encryption))
 	}
 	if line := archiveStatusLine(cluster.Nodes); line != "" {
-		fmt.Fprintf(a.stdout, "\n%s\n", line)
+		fmt.Fprintf(a.Stdout, "\n%s\n", line)
 	}
 
 	if whyUnlisted != "" {
-		fmt.Fprintf(a.stdout, "\nThe uncertain keys cannot be listed, and the counts below may be old: %s\n", whyUnlisted)
+		fmt.Fprintf(a.Stdout, "\nThe uncertain keys cannot be listed, and the counts below may be old: %s\n", whyUnlisted)
 	} else if err := a.printUncertainSummary(uncertain); err != nil {
 		return err
 	}
@@ -133,15 +134,15 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 }
 
 // printUncertainSummary prints the summary of a page of uncertain keys.
-func (a *app) printUncertainSummary(uncertain *apicall.Response) error {
-	var page rawUncertainList
-	if err := unmarshalResponse(uncertain, &page); err != nil {
+func (a *App) printUncertainSummary(uncertain *apicall.Response) error {
+	var page RawUncertainList
+	if err := UnmarshalResponse(uncertain, &page); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stdout, "\n%s\n", uncertainSummaryLine(&page, uncertain.Time()))
-	a.printRedrivableCount(&page, page.Total, uncertain.Time())
+	fmt.Fprintf(a.Stdout, "\n%s\n", UncertainSummaryLine(&page, uncertain.Time()))
+	a.PrintRedrivableCount(&page, page.Total, uncertain.Time())
 	if page.Total > 0 {
-		fmt.Fprintln(a.stdout, "  list them: onced uncertain")
+		fmt.Fprintln(a.Stdout, "  list them: onced uncertain")
 	}
 	return nil
 }
@@ -158,13 +159,13 @@ func healthLineWithHeldNamespaces(s *idem.ClusterStatus, held []httpapi.Hold, no
 	}
 	first := held[0]
 	text := fmt.Sprintf("HELD: %s. New keys are refused there.\n  %s is held for %s",
-		joinUpToTenNames(names), first.Namespace, humanDurationSince(first.Since, now))
+		JoinUpToTenNames(names), first.Namespace, HumanDurationSince(first.Since, now))
 	if first.Reason != "" {
-		text += ": " + quote(first.Reason)
+		text += ": " + strconv.Quote(first.Reason)
 	}
 	text += fmt.Sprintf("\n  import the keys that ran: onced import -n %s --from FILE; "+
 		"then: onced ns open %[1]s --reason WHY", first.Namespace)
-	if !canCommitWrites(s) {
+	if !CanCommitWrites(s) {
 		return health + "\n" + text
 	}
 	return text + "\n" + strings.TrimPrefix(health, "Healthy. ")
@@ -180,12 +181,12 @@ func clusterHealthLine(s *idem.ClusterStatus) string {
 	return strings.ToUpper(label) + ":" + cause + " " + h.Detail + "\nTo do: " + h.Remedy
 }
 
-func (a *app) printNodeHealthTable(s *idem.ClusterStatus) {
+func (a *App) printNodeHealthTable(s *idem.ClusterStatus) {
 	lines := []string{"NODE\tROLE\tBEHIND\tHEARD\tVERSION"}
 	for _, n := range s.Nodes {
-		role, lastContact := n.Role, formatNumberIfKnown(n.LastContactMs, " ms ago")
+		role, lastContact := n.Role, FormatNumberIfKnown(n.LastContactMs, " ms ago")
 		if last := time.Duration(n.LastContactMs) * time.Millisecond; last >= time.Second {
-			lastContact = humanDuration(last) + " ago"
+			lastContact = HumanDuration(last) + " ago"
 		}
 		detail := cmp.Or(n.Sickness, n.Detail)
 		if n.Drained && !strings.HasPrefix(detail, "drained") {
@@ -198,17 +199,17 @@ func (a *app) printNodeHealthTable(s *idem.ClusterStatus) {
 			role += ", " + detail
 		}
 		lines = append(lines, strings.Join([]string{
-			n.ID, role, formatNumberIfKnown(n.Lag, ""), lastContact, orDash(n.Version),
+			n.ID, role, FormatNumberIfKnown(n.Lag, ""), lastContact, OrDash(n.Version),
 		}, "\t"))
 	}
-	_ = printTableFittedToTerminal(a.stdout, lines...)
+	_ = PrintTableFittedToTerminal(a.Stdout, lines...)
 }
 
 // maxNamespacesInStatus is how many namespaces fit on the screen.
 const maxNamespacesInStatus = 12
 
 // printNamespaceStats prints how many records the largest namespaces have.
-func (a *app) printNamespaceStats(stats *statsResponse) error {
+func (a *App) printNamespaceStats(stats *statsResponse) error {
 	if len(stats.Namespaces) == 0 {
 		return nil
 	}
@@ -221,7 +222,7 @@ func (a *app) printNamespaceStats(stats *statsResponse) error {
 		return cmp.Or(cmp.Compare(recordCount(y), recordCount(x)), cmp.Compare(x, y))
 	})
 
-	fmt.Fprintln(a.stdout)
+	fmt.Fprintln(a.Stdout)
 	lines := []string{"NAMESPACE\tRECORDS\tRUNNING\tUNCERTAIN\tCOMMITTED\tFAILED\tOTHERS\tSIZE"}
 	for _, name := range names[:min(len(names), maxNamespacesInStatus)] {
 		n := stats.Namespaces[name]
@@ -229,16 +230,16 @@ func (a *app) printNamespaceStats(stats *statsResponse) error {
 		for _, count := range []int64{
 			recordCount(name), n.Pending, n.Uncertain, n.Committed, n.Failed, n.Released + n.Cancelled + n.Expired,
 		} {
-			cells = append(cells, formatThousands(count))
+			cells = append(cells, FormatThousands(count))
 		}
 		size := fmt.Sprintf("%.1f MB", float64(n.Bytes)/1e6)
 		if n.Kept > 0 { // their bytes are not counted
-			size += " + " + formatThousands(n.Kept) + " kept"
+			size += " + " + FormatThousands(n.Kept) + " kept"
 		}
 		lines = append(lines, strings.Join(append(cells, size), "\t"))
 	}
 	if more := len(names) - maxNamespacesInStatus; more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more", more))
 	}
-	return printTableFittedToTerminal(a.stdout, lines...)
+	return PrintTableFittedToTerminal(a.Stdout, lines...)
 }

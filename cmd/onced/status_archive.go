@@ -37,8 +37,8 @@ func archiveStatusLine(nodes []idem.NodeStatus) string {
 	}
 	lost := "no decision"
 	if lag := slices.Min(lags); lag > 0 {
-		lost = humanDuration(time.Duration(lag)*time.Millisecond) + " of decisions"
+		lost = HumanDuration(time.Duration(lag)*time.Millisecond) + " of decisions"
 	}
 	return line + fmt.Sprintf("a restore would reach %s (index %d), and lose %s.",
-		trimFractionalSeconds(best.Time), best.Index, lost)
+		TrimFractionalSeconds(best.Time), best.Index, lost)
 }

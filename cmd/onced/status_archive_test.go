@@ -22,7 +22,7 @@ func TestStatusSaysHowFarTheArchiveReaches(t *testing.T) {
 	} {
 		node := startFakeStatusNode(t, `{"leader":"n1","quorum":{"voters":2,"reachable":2,"needed":2,"canLose":0},"nodes":[`+
 			`{"id":"n1","role":"leader","voter":true,"archive":`+c.n1+`},{"id":"n2","role":"follower","voter":true,"archive":`+c.n2+`}]}`)
-		out := program.run(t, nil, "", "status", "--endpoints", node).stdout
+		out := program.Run(t, nil, "", "status", "--endpoints", node).Stdout
 		got := ""
 		for line := range strings.Lines(out) {
 			if strings.HasPrefix(line, "Archive") {

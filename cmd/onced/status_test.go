@@ -37,18 +37,18 @@ func TestStatusPrefersANodeThatKnowsTheLeader(t *testing.T) {
 	stalled := startFakeStatusNode(t, `{"leader":"n2","writesStalled":"no write has been decided for 9s",`+
 		`"quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
 		strings.NewReplacer("ROLE1", "unreachable", "ROLE2", "follower").Replace(nodes))
-	dead := deadEndpoint(t)
+	dead := DeadEndpoint(t)
 	for endpoints, want := range map[string]string{
 		stalled + "," + healthy:             "Working, ",
 		cutOff + "," + stalled:              "NO WRITES: n2 leads, but no write has been decided for 9s.",
 		cutOff + "," + dead + "," + healthy: "Working, but the next loss stops all writes: bring back n1. n2 leads.\n",
 		cutOff + "," + dead:                 "NO MAJORITY: 1 of 3 nodes answer, 2 are needed.",
 	} {
-		if got := program.run(t, nil, "", "status", "--endpoints", endpoints); got.code != exitOK || !strings.HasPrefix(got.stdout, want) {
+		if got := program.Run(t, nil, "", "status", "--endpoints", endpoints); got.Code != ExitOK || !strings.HasPrefix(got.Stdout, want) {
 			t.Errorf("status from nodes that disagree: %+v, want exit code 0 and %q first", got, want)
 		}
 	}
-	if got := program.run(t, nil, "", "status", "--endpoints", dead); got.code != exitUnavailable {
+	if got := program.Run(t, nil, "", "status", "--endpoints", dead); got.Code != ExitUnavailable {
 		t.Errorf("status while no node responds: %+v, want exit code 3", got)
 	}
 }
@@ -69,13 +69,13 @@ func TestStatusShowsTheNodesWhenNoKeysCanBeListed(t *testing.T) {
 		}
 	}))
 	t.Cleanup(node.Close)
-	got := program.run(t, nil, "", "status", "--endpoints", node.URL)
+	got := program.Run(t, nil, "", "status", "--endpoints", node.URL)
 	for _, want := range []string{"NO WRITES: 1 of 3", "bring back n3", "cannot be listed, and the counts below may be old: the disk is full on n1"} {
-		if got.code != exitOK || !strings.Contains(got.stdout, want) {
+		if got.Code != ExitOK || !strings.Contains(got.Stdout, want) {
 			t.Errorf("status while keys cannot be listed: %+v, want exit code 0 and %q", got, want)
 		}
 	}
-	if got := program.run(t, nil, "", "status", "-o", "json", "--endpoints", node.URL); got.code != exitUnavailable {
+	if got := program.Run(t, nil, "", "status", "-o", "json", "--endpoints", node.URL); got.Code != ExitUnavailable {
 		t.Errorf("status as JSON while keys cannot be listed: %+v, want exit code 3, not an empty list", got)
 	}
 }
@@ -84,10 +84,10 @@ func TestStatusBeginsWithTheWaitForNTPAndAsksForNoKeys(t *testing.T) {
 	t.Parallel()
 	node := startFakeStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":3,"needed":2},`+
 		`"nodes":[],"writesStalled":"the cluster waits 4m","clockWait":"the cluster waits 4m"}`)
-	got := program.run(t, nil, "", "status", "--endpoints", node)
-	got.assertExitAndOutput(t, exitOK, "To do: compare the machines' clocks", "cannot be listed")
-	if !strings.HasPrefix(got.stdout, "NO WRITES: the cluster waits 4m.") {
-		t.Errorf("status = %q, want it to begin with the wait", got.stdout)
+	got := program.Run(t, nil, "", "status", "--endpoints", node)
+	got.AssertExitAndOutput(t, ExitOK, "To do: compare the machines' clocks", "cannot be listed")
+	if !strings.HasPrefix(got.Stdout, "NO WRITES: the cluster waits 4m.") {
+		t.Errorf("status = %q, want it to begin with the wait", got.Stdout)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestStatusSaysOnceThatANodeIsDrained(t *testing.T) {
 	} {
 		node := startFakeStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":3,"needed":2},"nodes":[`+
 			`{"id":"n1","role":"follower","voter":true,"drained":true,"detail":"`+detail+`"}]}`)
-		if got := program.run(t, nil, "", "status", "--endpoints", node); !strings.Contains(got.stdout, want) {
+		if got := program.Run(t, nil, "", "status", "--endpoints", node); !strings.Contains(got.Stdout, want) {
 			t.Errorf("status of a drained node: %+v, want %q", got, want)
 		}
 	}
@@ -160,9 +160,9 @@ func (brokenPipeWriter) Write([]byte) (int, error) {
 func TestStatusPrintsNoErrorOnABrokenPipe(t *testing.T) {
 	t.Parallel()
 	var stderr strings.Builder
-	a := &app{stdout: brokenPipeWriter{}, stderr: &stderr}
+	a := &App{Stdout: brokenPipeWriter{}, Stderr: &stderr}
 	node := startFakeStatusNode(t, `{"leader":"n1","quorum":{"voters":1,"reachable":1,"needed":1},"nodes":[]}`)
-	if code := a.run(t.Context(), program, "status", "--endpoints", node); code != exitOutput || stderr.Len() > 0 {
-		t.Errorf("status into a closed pipe: exit code %d with %q, want %d and no message", code, &stderr, exitOutput)
+	if code := a.Run(t.Context(), program, "status", "--endpoints", node); code != ExitOutput || stderr.Len() > 0 {
+		t.Errorf("status into a closed pipe: exit code %d with %q, want %d and no message", code, &stderr, ExitOutput)
 	}
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // printClusterWarnings prints each warning with its cause and its remedy.
-func (a *app) printClusterWarnings(warnings []idem.Warning) {
+func (a *App) printClusterWarnings(warnings []idem.Warning) {
 	for _, g := range idem.GroupWarnings(warnings, func(w idem.Warning) string { return w.Kind + w.Detail + w.Remedy }) {
-		fmt.Fprintf(a.stdout, "\nWarning: %s on %s: %s\n  To do: %s.\n", g.Summary, g.Node, g.Detail, g.Remedy)
+		fmt.Fprintf(a.Stdout, "\nWarning: %s on %s: %s\n  To do: %s.\n", g.Summary, g.Node, g.Detail, g.Remedy)
 	}
 }

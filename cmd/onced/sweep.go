@@ -6,9 +6,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) sweepCommand() *cobra.Command {
+func (a *App) sweepCommand() *cobra.Command {
 	var (
-		client apiClient
+		client APIClient
 		limit  uint32
 	)
 	cmd := &cobra.Command{
@@ -25,21 +25,21 @@ A namespace that keeps its keys shrinks their records, which then count towards 
 			}
 			if cmd.Flags().Changed("limit") {
 				if limit == 0 {
-					return usageErrorf("--limit 0: use 1 or more")
+					return UsageErrorf("--limit 0: use 1 or more")
 				}
 				body.Limit = limit
 			}
-			b, err := marshalBody(body)
+			b, err := MarshalBody(body)
 			if err != nil {
 				return err
 			}
 
-			r, err := client.do(cmd.Context(), a, "POST", "/v1/sweep", b, 0)
+			r, err := client.Do(cmd.Context(), a, "POST", "/v1/sweep", b, 0)
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "sweep"}, client.out)
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "sweep"}, client.Out)
 			}
-			if client.out.json {
-				return a.printRawResponse(r)
+			if client.Out.JSON {
+				return a.PrintRawResponse(r)
 			}
 
 			var swept struct {
@@ -47,7 +47,7 @@ A namespace that keeps its keys shrinks their records, which then count towards 
 				Kept    int  `json:"kept"`
 				More    bool `json:"more"`
 			}
-			if err := unmarshalResponse(r, &swept); err != nil {
+			if err := UnmarshalResponse(r, &swept); err != nil {
 				return err
 			}
 
@@ -55,9 +55,9 @@ A namespace that keeps its keys shrinks their records, which then count towards 
 			if swept.Kept > 0 {
 				lines = append(lines, "kept for ever\t"+fmt.Sprint(swept.Kept))
 			}
-			printTable(a.stdout, lines...)
+			PrintTable(a.Stdout, lines...)
 			if swept.More {
-				_, err = fmt.Fprintln(a.stderr, "there is more: repeat, or --limit N (at most 10000)")
+				_, err = fmt.Fprintln(a.Stderr, "there is more: repeat, or --limit N (at most 10000)")
 			}
 			return err
 		},
@@ -65,6 +65,6 @@ A namespace that keeps its keys shrinks their records, which then count towards 
 
 	cmd.Flags().SortFlags = false
 	cmd.Flags().Uint32Var(&limit, "limit", 0, "maximum number of records to delete (default 1000)")
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/cmdline"
 )
 
-func (a *app) tokenCommand() *cobra.Command {
+func (a *App) tokenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token",
 		Short: "Create, list, rotate and revoke API tokens",
@@ -30,15 +31,15 @@ from ONCED_TOKEN or --token-file. The cluster stores only its digest.
 			"  onced token rotate gateway-eu --overlap 24h\n" +
 			"  onced token rm gateway-eu",
 		Args: cobra.ArbitraryArgs,
-		RunE: showHelpOrRejectSubcommand,
+		RunE: ShowHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(a.tokenAddCommand(), a.tokenLsCommand(), a.tokenRotateCommand(), a.tokenRmCommand())
 	return cmd
 }
 
-func (a *app) tokenAddCommand() *cobra.Command {
+func (a *App) tokenAddCommand() *cobra.Command {
 	var (
-		client     apiClient
+		client     APIClient
 		role       string
 		namespaces []string
 	)
@@ -55,12 +56,12 @@ func (a *app) tokenAddCommand() *cobra.Command {
 			namespaces = cmdline.List(strings.Join(namespaces, ","))
 			switch {
 			case role == "":
-				return &exitError{exitUsage, "--role is required for " + args[0], "use --role read, write, operator or admin"}
+				return &ExitError{ExitUsage, "--role is required for " + args[0], "use --role read, write, operator or admin"}
 			case !ok:
-				return usageErrorf("--role %s: use read, write, operator or admin", quote(role))
+				return UsageErrorf("--role %s: use read, write, operator or admin", strconv.Quote(role))
 			case len(namespaces) == 0:
-				return &exitError{
-					exitUsage,
+				return &ExitError{
+					ExitUsage,
 					"-n is required for " + args[0],
 					"name the namespaces, as in -n payments,refunds, or all: -n '*'",
 				}
@@ -68,7 +69,7 @@ func (a *app) tokenAddCommand() *cobra.Command {
 
 			secret := httpapi.NewSecret(r)
 			return a.registerAndPrintTokenSecret(cmd, &client, "add", args[0], "/v1/tokens", secret, map[string]any{
-				"name": args[0], "role": role, "namespaces": namespaces, "secretHash": hashSecretHex(secret),
+				"name": args[0], "role": role, "namespaces": namespaces, "secretHash": HashSecretHex(secret),
 			})
 		},
 	}
@@ -78,13 +79,13 @@ func (a *app) tokenAddCommand() *cobra.Command {
 	_ = cmd.RegisterFlagCompletionFunc("role",
 		cobra.FixedCompletions([]string{"read", "write", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.Flags().StringSliceVarP(&namespaces, "namespaces", "n", nil, "namespaces, comma-separated or in repeated flags, or '*' for all")
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) tokenRotateCommand() *cobra.Command {
+func (a *App) tokenRotateCommand() *cobra.Command {
 	var (
-		client  apiClient
+		client  APIClient
 		overlap string
 	)
 	cmd := &cobra.Command{
@@ -98,7 +99,7 @@ one. To replace a leaked token without a failed call, see docs/security/access.m
 		Example: "  onced token rotate gateway-eu\n  onced token rotate gateway-eu --overlap 0s     # stop a thief at once",
 		Args:    requireOneTokenNameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			_, all, err := a.fetchAPITokens(cmd, &client)
+			_, all, err := a.FetchAPITokens(cmd, &client)
 			if err != nil {
 				return err
 			}
@@ -111,53 +112,53 @@ one. To replace a leaked token without a failed call, see docs/security/access.m
 
 			secret := httpapi.NewSecret(role)
 			return a.registerAndPrintTokenSecret(cmd, &client, "rotate", args[0], tokenAPIPath(args[0])+"/rotate",
-				secret, map[string]any{"overlap": overlap, "secretHash": hashSecretHex(secret)})
+				secret, map[string]any{"overlap": overlap, "secretHash": HashSecretHex(secret)})
 		},
 	}
 
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&overlap, "overlap", "24h", "how long the old secret stays valid")
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 // registerAndPrintTokenSecret sends the digest of secret to the cluster, and prints the secret. Because
 // the secret is created here, the call can be repeated at another node, and nobody on
 // the way sees the secret.
-func (a *app) registerAndPrintTokenSecret(
-	cmd *cobra.Command, client *apiClient, verb, name, path, secret string, body any,
+func (a *App) registerAndPrintTokenSecret(
+	cmd *cobra.Command, client *APIClient, verb, name, path, secret string, body any,
 ) error {
-	b, err := marshalBody(body)
+	b, err := MarshalBody(body)
 	if err != nil {
 		return err
 	}
-	r, err := client.do(cmd.Context(), a, "POST", path, b, 0)
+	r, err := client.Do(cmd.Context(), a, "POST", path, b, 0)
 	if err != nil {
-		return a.explainCallError(err, errorHintSubject{verb: "token " + verb}, client.out)
+		return a.ExplainCallError(err, ErrorHintSubject{Verb: "token " + verb}, client.Out)
 	}
 	var t idem.Credential
-	if err := unmarshalResponse(r, &t); err != nil {
+	if err := UnmarshalResponse(r, &t); err != nil {
 		return err
 	}
 
-	a.lostOutputHint = "the new secret is lost; generate another: onced token rotate " + name + " --overlap 0s"
-	if client.out.json {
+	a.LostOutputHint = "the new secret is lost; generate another: onced token rotate " + name + " --overlap 0s"
+	if client.Out.JSON {
 		t.Secret = secret
-		return a.printJSON(&t)
+		return a.PrintJSON(&t)
 	}
 
-	if err := printTable(a.stdout, strings.Join([]string{t.Name, t.Role, strings.Join(t.Namespaces, ",")}, "\t")); err != nil {
+	if err := PrintTable(a.Stdout, strings.Join([]string{t.Name, t.Role, strings.Join(t.Namespaces, ",")}, "\t")); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.stdout, "%s      shown once: keep it now\n", secret)
+	_, err = fmt.Fprintf(a.Stdout, "%s      shown once: keep it now\n", secret)
 	if err == nil && t.OlderEndsAt != "" {
-		_, err = fmt.Fprintf(a.stdout, "the old one is good until %s\n", t.OlderEndsAt)
+		_, err = fmt.Fprintf(a.Stdout, "the old one is good until %s\n", t.OlderEndsAt)
 	}
 	return err
 }
 
-func (a *app) tokenLsCommand() *cobra.Command {
-	var client apiClient
+func (a *App) tokenLsCommand() *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
@@ -165,32 +166,32 @@ func (a *app) tokenLsCommand() *cobra.Command {
 		Example: "  onced token ls\n  onced token ls -o json | jq -r '.tokens[].name'",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			r, all, err := a.fetchAPITokens(cmd, &client)
+			r, all, err := a.FetchAPITokens(cmd, &client)
 			if err != nil {
 				return err
 			}
-			if client.out.json {
-				return a.printRawResponse(r)
+			if client.Out.JSON {
+				return a.PrintRawResponse(r)
 			}
 
 			lines := []string{"NAME\tROLE\tNAMESPACES\tSECRETS\tMADE\tOLDER ENDS"}
 			for _, t := range all {
 				lines = append(lines, strings.Join([]string{
 					t.Name, t.Role, strings.Join(t.Namespaces, ","), fmt.Sprint(t.Secrets),
-					dateOfTimestamp(t.CreatedAt), orDash(t.OlderEndsAt),
+					dateOfTimestamp(t.CreatedAt), OrDash(t.OlderEndsAt),
 				}, "\t"))
 			}
-			return printTable(a.stdout, lines...)
+			return PrintTable(a.Stdout, lines...)
 		},
 	}
 
 	cmd.Flags().SortFlags = false
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) tokenRmCommand() *cobra.Command {
-	var client apiClient
+func (a *App) tokenRmCommand() *cobra.Command {
+	var client APIClient
 	cmd := &cobra.Command{
 		Use:     "rm NAME",
 		Aliases: []string{"remove", "revoke"},
@@ -198,33 +199,33 @@ func (a *app) tokenRmCommand() *cobra.Command {
 		Example: "  onced token rm gateway-eu",
 		Args:    requireOneTokenNameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := client.do(cmd.Context(), a, "DELETE", tokenAPIPath(args[0]), nil, 0); err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "token rm"}, client.out)
+			if _, err := client.Do(cmd.Context(), a, "DELETE", tokenAPIPath(args[0]), nil, 0); err != nil {
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "token rm"}, client.Out)
 			}
-			if client.out.json {
+			if client.Out.JSON {
 				return nil // the API responds with 204
 			}
-			_, err := fmt.Fprintf(a.stdout, "removed  %s\n", args[0])
+			_, err := fmt.Fprintf(a.Stdout, "removed  %s\n", args[0])
 			return err
 		},
 	}
 	cmd.Flags().SortFlags = false
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
 func tokenAPIPath(name string) string { return "/v1/tokens/" + url.PathEscape(name) }
 
 // dateOfTimestamp returns the date of a time from the API.
-func dateOfTimestamp(stamp string) string { return orDash(stamp[:min(len(stamp), len("2006-01-02"))]) }
+func dateOfTimestamp(stamp string) string { return OrDash(stamp[:min(len(stamp), len("2006-01-02"))]) }
 
 // requireOneTokenNameArg checks that the arguments are the name of one credential.
 func requireOneTokenNameArg(_ *cobra.Command, args []string) error {
 	switch len(args) {
 	case 0:
-		return &exitError{exitUsage, "which NAME?", "list them with: onced token ls"}
+		return &ExitError{ExitUsage, "which NAME?", "list them with: onced token ls"}
 	case 1:
 		return nil
 	}
-	return usageErrorf("expected one NAME, got %d", len(args))
+	return UsageErrorf("expected one NAME, got %d", len(args))
 }

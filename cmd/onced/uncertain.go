@@ -13,10 +13,10 @@ import (
 	"github.com/onced/onced/internal/barerefusal"
 )
 
-func (a *app) uncertainCommand() *cobra.Command {
+func (a *App) uncertainCommand() *cobra.Command {
 	var (
-		client    apiClient
-		reader    readerWithConsistencyFlag
+		client    APIClient
+		reader    ReaderWithConsistencyFlag
 		filter    uncertainFilter
 		namespace string
 		limit     int
@@ -48,31 +48,31 @@ them in, and give the file to onced resolve --from. It needs the role operator.`
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 1 {
-				return usageErrorf("--limit %d: use 1 or more", limit)
+				return UsageErrorf("--limit %d: use 1 or more", limit)
 			}
 			if err := refuseEmptyFlags(cmd, "pattern", "search"); err != nil {
 				return err
 			}
 
 			if format.csv {
-				if watch || reader.consistency != "" && reader.consistency != "strong" {
-					return usageErrorf("-o csv exports the current keys once: leave out --watch and --consistency")
+				if watch || reader.Consistency != "" && reader.Consistency != "strong" {
+					return UsageErrorf("-o csv exports the current keys once: leave out --watch and --consistency")
 				}
 				if !cmd.Flags().Changed("limit") {
 					limit = noLimit
 				}
-				reader.consistency = "strong"
+				reader.Consistency = "strong"
 				list := uncertainKeyLister{a, &client, &reader, namespace, filter}
 				return list.exportCSV(cmd.Context(), limit)
 			}
 
-			show := func(a *app) error {
+			show := func(a *App) error {
 				freshReader := reader
 				list := uncertainKeyLister{a, &client, &freshReader, namespace, filter}
 				return list.printList(cmd.Context(), limit)
 			}
 			if watch {
-				return a.runWatchLoop(cmd.Context(), show)
+				return a.RunWatchLoop(cmd.Context(), show)
 			}
 			return show(a)
 		},
@@ -85,10 +85,10 @@ them in, and give the file to onced resolve --from. It needs the role operator.`
 	addUncertainSearchFlag(cmd, &filter.Search)
 	flags.IntVar(&limit, "limit", 20,
 		"maximum number of keys to list; all are counted, and -o csv exports all unless this is given")
-	addWatchFlag(cmd, &watch)
-	reader.addFlag(cmd)
-	client.addFlags(cmd)
-	format.replaceOutputFlag(cmd, &client.out)
+	AddWatchFlag(cmd, &watch)
+	reader.AddFlag(cmd)
+	client.AddFlags(cmd)
+	format.replaceOutputFlag(cmd, &client.Out)
 	return cmd
 }
 
@@ -96,51 +96,51 @@ them in, and give the file to onced resolve --from. It needs the role operator.`
 func (l *uncertainKeyLister) printList(ctx context.Context, limit int) error {
 	page, err := l.fetchRecords(ctx, limit)
 	if err != nil {
-		return l.explainCallError(err, errorHintSubject{verb: "uncertain", namespace: l.namespace}, l.client.out)
+		return l.ExplainCallError(err, ErrorHintSubject{Verb: "uncertain", Namespace: l.namespace}, l.client.Out)
 	}
-	if l.client.out.json {
-		return l.printJSON(page)
+	if l.client.Out.JSON {
+		return l.PrintJSON(page)
 	}
 	if len(page.Records) == 0 {
-		l.printNoMatchingKeys(ctx, l.stdout, page)
+		l.printNoMatchingKeys(ctx, l.Stdout, page)
 		return nil
 	}
 
-	fmt.Fprintln(l.stdout, uncertainSummaryLine(&page.rawUncertainList, page.at))
+	fmt.Fprintln(l.Stdout, UncertainSummaryLine(&page.RawUncertainList, page.at))
 	counted := page.Total
 	if l.filter.isSet() {
-		fmt.Fprintln(l.stdout, formatUncertainMatchCount(page)+" of them match")
+		fmt.Fprintln(l.Stdout, formatUncertainMatchCount(page)+" of them match")
 		counted = page.Grouped
 	}
-	l.printRedrivableCount(&page.rawUncertainList, counted, page.at)
+	l.PrintRedrivableCount(&page.RawUncertainList, counted, page.at)
 
 	if err := l.printUncertainKeys(page); err != nil {
 		return err
 	}
 	if page.hasMore() {
-		fmt.Fprintln(l.stderr, "there are more: --limit N lists them, and -o csv exports all")
+		fmt.Fprintln(l.Stderr, "there are more: --limit N lists them, and -o csv exports all")
 	}
-	oldest, err := unmarshalRecord(page.Records[0])
-	fmt.Fprintln(l.stderr,
-		"\ninspect the oldest: "+errorHintSubject{namespace: oldest.Namespace}.commandLineForKey("key get", oldest.Key))
+	oldest, err := UnmarshalRecord(page.Records[0])
+	fmt.Fprintln(l.Stderr,
+		"\ninspect the oldest: "+ErrorHintSubject{Namespace: oldest.Namespace}.CommandLineForKey("key get", oldest.Key))
 	return err
 }
 
 // printNoMatchingKeys says that no key was selected, and how many are uncertain in all.
 func (l *uncertainKeyLister) printNoMatchingKeys(ctx context.Context, w io.Writer, page *uncertainPage) {
 	if page.Total > 0 && l.filter.isSet() {
-		fmt.Fprintln(w, uncertainSummaryLine(&page.rawUncertainList, page.at))
+		fmt.Fprintln(w, UncertainSummaryLine(&page.RawUncertainList, page.at))
 		fmt.Fprintln(w, "0 of them match")
-		fmt.Fprintln(l.stderr, l.noMatchHint(page))
+		fmt.Fprintln(l.Stderr, l.noMatchHint(page))
 		return
 	}
 	if l.namespace != "" {
 		// The result for the namespace holds even if this call fails.
-		r, err := l.reader.get(ctx, l.app, l.client, "/v1/uncertain", newQuery("limit", "1"))
-		var all rawUncertainList
-		if err == nil && unmarshalResponse(r, &all) == nil && all.Total > 0 {
+		r, err := l.reader.Get(ctx, l.App, l.client, "/v1/uncertain", NewQuery("limit", "1"))
+		var all RawUncertainList
+		if err == nil && UnmarshalResponse(r, &all) == nil && all.Total > 0 {
 			fmt.Fprintf(w, "nothing is uncertain in %s\nin all namespaces, %s\n",
-				l.namespace, uncertainSummaryLine(&all, r.Time()))
+				l.namespace, UncertainSummaryLine(&all, r.Time()))
 			return
 		}
 	}
@@ -172,7 +172,7 @@ func (l *uncertainKeyLister) noMatchHint(page *uncertainPage) string {
 
 // printUncertainKeys lists the oldest keys. If these are not all, it first prints how many
 // there are of each kind.
-func (a *app) printUncertainKeys(page *uncertainPage) error {
+func (a *App) printUncertainKeys(page *uncertainPage) error {
 	if page.hasMore() && len(page.Patterns) > 0 {
 		if err := a.printUncertainGroups(page); err != nil {
 			return err
@@ -182,21 +182,21 @@ func (a *app) printUncertainKeys(page *uncertainPage) error {
 	free := 0
 	for i, raw := range page.Records {
 		var err error
-		if records[i], err = unmarshalRecord(raw); err != nil {
+		if records[i], err = UnmarshalRecord(raw); err != nil {
 			return err
 		}
 		if records[i].Takeover {
 			free++
 		}
 	}
-	fmt.Fprintln(a.stdout)
-	if err := printTableFittedToTerminal(a.stdout, a.uncertainTableRows(records, page)...); err != nil {
+	fmt.Fprintln(a.Stdout)
+	if err := PrintTableFittedToTerminal(a.Stdout, a.uncertainTableRows(records, page)...); err != nil {
 		return err
 	}
-	if printBareRefusalReasons(a.stdout, records); free == 0 {
+	if printBareRefusalReasons(a.Stdout, records); free == 0 {
 		return nil
 	}
-	_, err := fmt.Fprintf(a.stdout,
+	_, err := fmt.Fprintf(a.Stdout,
 		"\n%d of these need no operator: their namespace has onLeaseExpiry rerun, and the next caller runs\n", free)
 	return err
 }
@@ -217,15 +217,15 @@ const shownDigestLength = 15
 
 // uncertainTableRows returns the heading and a line for each record. It leaves out the optional
 // columns that no record has.
-func (a *app) uncertainTableRows(records []idem.Record, page *uncertainPage) []string {
+func (a *App) uncertainTableRows(records []idem.Record, page *uncertainPage) []string {
 	lines := []string{"UNCERTAIN FOR\tNAMESPACE\tKEY\tOPERATION\tHOLDER"}
-	width, _ := terminalSizeOfWriter(a.stdout)
+	width, _ := TerminalSizeOfWriter(a.Stdout)
 	for _, r := range records {
 		if width > 0 && r.SentKey != "" && len(r.Key) > shownDigestLength {
 			r.Key = r.Key[:shownDigestLength] + "…"
 		}
 		lines = append(lines, strings.Join([]string{
-			humanDurationSince(r.UncertainSince, page.at), r.Namespace, r.Key, orDash(r.Operation), orDash(r.Holder),
+			HumanDurationSince(r.UncertainSince, page.at), r.Namespace, r.Key, OrDash(r.Operation), OrDash(r.Holder),
 		}, "\t"))
 	}
 
@@ -235,7 +235,7 @@ func (a *app) uncertainTableRows(records []idem.Record, page *uncertainPage) []s
 		}
 		lines[0] += "\t" + heading
 		for i, r := range records {
-			lines[i+1] += "\t" + orDash(cell(r))
+			lines[i+1] += "\t" + OrDash(cell(r))
 		}
 	}
 	add("SENT AS", func(r idem.Record) string { return escapeTabsAndNewlines(r.SentKey) })
@@ -253,23 +253,23 @@ var escapeTabsAndNewlines = strings.NewReplacer("\t", `\t`, "\n", `\n`, "\r", `\
 // maxGroupsShown is how many groups are printed, the largest first.
 const maxGroupsShown = 10
 
-func (a *app) printUncertainGroups(page *uncertainPage) error {
-	fmt.Fprintln(a.stdout)
+func (a *App) printUncertainGroups(page *uncertainPage) error {
+	fmt.Fprintln(a.Stdout)
 	lines := []string{"COUNT\tOLDEST\tNAMESPACE\tPATTERN\tHOLDER"}
 	for _, g := range page.Patterns[:min(len(page.Patterns), maxGroupsShown)] {
 		lines = append(lines, strings.Join([]string{
-			formatThousands(g.Count), humanDurationSince(g.Oldest, page.at), g.Namespace, orDash(g.Pattern),
-			orDash(g.Holder),
+			FormatThousands(g.Count), HumanDurationSince(g.Oldest, page.at), g.Namespace, OrDash(g.Pattern),
+			OrDash(g.Holder),
 		}, "\t"))
 	}
-	if err := printTable(a.stdout, lines...); err != nil { // uncut: patterns and holders are copied into filters
+	if err := PrintTable(a.Stdout, lines...); err != nil { // uncut: patterns and holders are copied into filters
 		return err
 	}
 	if more := len(page.Patterns) - maxGroupsShown; more > 0 {
-		fmt.Fprintf(a.stdout, "and %d smaller groups: -o json lists them\n", more)
+		fmt.Fprintf(a.Stdout, "and %d smaller groups: -o json lists them\n", more)
 	}
 	if page.Total > maxRecordsGrouped && !page.countedLocally {
-		fmt.Fprintf(a.stdout, "(the oldest %s were counted here)\n", formatThousands(maxRecordsGrouped))
+		fmt.Fprintf(a.Stdout, "(the oldest %s were counted here)\n", FormatThousands(maxRecordsGrouped))
 	}
 	return nil
 }
@@ -281,11 +281,11 @@ const maxRecordsGrouped = 10_000
 func formatUncertainMatchCount(page *uncertainPage) string {
 	switch {
 	case page.countedLocally:
-		return formatThousands(page.Grouped)
+		return FormatThousands(page.Grouped)
 	case page.NextCursor == "":
-		return formatThousands(int64(len(page.Records)))
+		return FormatThousands(int64(len(page.Records)))
 	case page.Total > maxRecordsGrouped:
-		return "at least " + formatThousands(max(page.Grouped, int64(len(page.Records))))
+		return "at least " + FormatThousands(max(page.Grouped, int64(len(page.Records))))
 	}
-	return formatThousands(page.Grouped)
+	return FormatThousands(page.Grouped)
 }

@@ -12,13 +12,13 @@ import (
 
 // outputFormatWithCSV is the -o flag of a command that can also write CSV.
 type outputFormatWithCSV struct {
-	*outputFormat
+	*OutputFormat
 	csv bool
 }
 
-// replaceOutputFlag takes over the -o flag that apiClient has added.
-func (o *outputFormatWithCSV) replaceOutputFlag(cmd *cobra.Command, out *outputFormat) {
-	o.outputFormat = out
+// replaceOutputFlag takes over the -o flag that APIClient has added.
+func (o *outputFormatWithCSV) replaceOutputFlag(cmd *cobra.Command, out *OutputFormat) {
+	o.OutputFormat = out
 	flag := cmd.Flags().Lookup("output")
 	flag.Value, flag.Usage = o, "output format: text, json, or csv to export the keys for onced resolve --from"
 }
@@ -28,7 +28,7 @@ func (o *outputFormatWithCSV) String() string {
 	if o.csv {
 		return "csv"
 	}
-	return o.outputFormat.String()
+	return o.OutputFormat.String()
 }
 
 // Set parses the flag's argument.
@@ -36,7 +36,7 @@ func (o *outputFormatWithCSV) Set(s string) error {
 	if o.csv = s == "csv"; o.csv {
 		s = "text"
 	}
-	if o.outputFormat.Set(s) != nil {
+	if o.OutputFormat.Set(s) != nil {
 		return errors.New("use text, json or csv")
 	}
 	return nil
@@ -50,27 +50,27 @@ func (o *outputFormatWithCSV) Type() string { return "text|json|csv" }
 func (l *uncertainKeyLister) exportCSV(ctx context.Context, limit int) error {
 	page, err := l.fetchRecords(ctx, limit)
 	if err != nil {
-		return l.explainCallError(err, errorHintSubject{verb: "uncertain", namespace: l.namespace}, outputFormat{})
+		return l.ExplainCallError(err, ErrorHintSubject{Verb: "uncertain", Namespace: l.namespace}, OutputFormat{})
 	}
 	records, err := page.uniqueRecordsWithFencingTokens()
 	if err != nil {
 		return err
 	}
 
-	rows, err := triage.Export(l.stdout, records, page.at)
+	rows, err := triage.Export(l.Stdout, records, page.at)
 	if err != nil {
 		return err
 	}
 	if rows.Rows == 0 {
-		l.printNoMatchingKeys(ctx, l.stderr, page)
+		l.printNoMatchingKeys(ctx, l.Stderr, page)
 		return nil
 	}
 
-	fmt.Fprintf(l.stderr, "exported %s of %s uncertain keys\n",
-		formatThousands(int64(rows.Rows)), formatThousands(max(page.Total, int64(rows.Rows))))
+	fmt.Fprintf(l.Stderr, "exported %s of %s uncertain keys\n",
+		FormatThousands(int64(rows.Rows)), FormatThousands(max(page.Total, int64(rows.Rows))))
 	note := func(n int, text string) {
 		if n > 0 {
-			fmt.Fprintf(l.stderr, "  %s %s\n", formatThousands(int64(n)), text)
+			fmt.Fprintf(l.Stderr, "  %s %s\n", FormatThousands(int64(n)), text)
 		}
 	}
 	note(rows.Leased, "with a lease that still runs: these rows cannot say not_applied. "+

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func (a *app) upgradeCommand() *cobra.Command {
+func (a *App) upgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade",
 		Short: "Show, finish or hold a rolling upgrade",
@@ -17,7 +17,7 @@ way; the new version's features become available after that. An upgrade finishes
 automatically once every node has run the new version for 24 hours.`,
 		Example: "  onced upgrade status\n  onced upgrade finish",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    showHelpOrRejectSubcommand,
+		RunE:    ShowHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(
 		a.upgradeSubcommand("status", "Show the active feature level, and what blocks the next one"),
@@ -29,8 +29,8 @@ automatically once every node has run the new version for 24 hours.`,
 
 // upgradeSubcommand returns the command status, finish or hold. All three print the
 // state of the upgrade.
-func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
-	var client apiClient
+func (a *App) upgradeSubcommand(verb, short string) *cobra.Command {
+	var client APIClient
 	var reason, actor string
 	cmd := &cobra.Command{
 		Use:     verb,
@@ -42,7 +42,7 @@ func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
 			if verb != "status" {
 				var err error
 				method, path = "POST", "/v1/cluster/upgrade"
-				if body, err = marshalBody(struct {
+				if body, err = MarshalBody(struct {
 					Action string `json:"action"`
 					Reason string `json:"reason,omitzero"`
 					Actor  string `json:"actor,omitzero"`
@@ -50,9 +50,9 @@ func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
 					return err
 				}
 			}
-			r, err := client.do(cmd.Context(), a, method, path, body, 0)
+			r, err := client.Do(cmd.Context(), a, method, path, body, 0)
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "upgrade " + verb}, client.out)
+				return a.ExplainCallError(err, ErrorHintSubject{Verb: "upgrade " + verb}, client.Out)
 			}
 
 			var status idem.ClusterStatus
@@ -60,14 +60,14 @@ func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
 			if verb == "status" {
 				into = &status
 			}
-			if err := unmarshalResponse(r, into); err != nil {
+			if err := UnmarshalResponse(r, into); err != nil {
 				return err
 			}
 
-			if client.out.json {
-				return a.printJSON(status.Upgrade)
+			if client.Out.JSON {
+				return a.PrintJSON(status.Upgrade)
 			}
-			_, err = fmt.Fprintln(a.stdout, upgradeStatusLine(status.Upgrade))
+			_, err = fmt.Fprintln(a.Stdout, upgradeStatusLine(status.Upgrade))
 			return err
 		},
 	}
@@ -77,7 +77,7 @@ func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
 		cmd.Flags().StringVar(&reason, "reason", "", "reason, for the audit trail")
 		cmd.Flags().StringVar(&actor, "actor", "", "your name, for the audit trail")
 	}
-	client.addFlags(cmd)
+	client.AddFlags(cmd)
 	return cmd
 }
 
