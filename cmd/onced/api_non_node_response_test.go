@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/onced/onced/cmd/onced/internal/cli"
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -89,14 +91,14 @@ events`) {
 			args[i] = filepath.Join(dir, "made")
 		}
 		got := program.Run(t, []string{"ONCED_ENDPOINTS=" + endpoint}, "key,verdict\norder-0001,committed\n", args...)
-		if got.Code == ExitOK || got.Stdout != "" && !strings.HasPrefix(got.Stdout, "recorded      0\n") ||
+		if got.Code == cli.ExitOK || got.Stdout != "" && !strings.HasPrefix(got.Stdout, "recorded      0\n") ||
 			!strings.Contains(got.Stderr, "no node of onced answered") {
 			t.Errorf("%v after a proxy's response %v: %+v, want a failure which says that no node answered",
 				args, mock, got)
 		}
 	}
 
-	if got := program.Run(t, nil, "", "check", "ready", "--endpoints", endpoint); got.Code != ExitUnavailable {
+	if got := program.Run(t, nil, "", "check", "ready", "--endpoints", endpoint); got.Code != cli.ExitUnavailable {
 		t.Errorf("check ready after a proxy's response %v: %+v, want exit code 3", mock, got)
 	}
 	if left, _ := os.ReadDir(dir); len(left) > 0 {
@@ -110,7 +112,7 @@ func TestCommandsWorkBehindAProxyThatStripsHeaders(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	endpoints, _ := program.StartDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(FreePortBlock(t, 1)))
+	endpoints, _ := program.StartDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(clitest.FreePortBlock(t, 1)))
 	node, _ := url.Parse(endpoints[0])
 	pass := httputil.NewSingleHostReverseProxy(node)
 	pass.ModifyResponse = func(r *http.Response) error { r.Header.Del("Onced-Node"); return nil }
@@ -122,7 +124,7 @@ func TestCommandsWorkBehindAProxyThatStripsHeaders(t *testing.T) {
 		"ns hold pay --reason r", "settle -n pay --from - --reason r --actor a", "ns open pay --reason r",
 		"sweep", "status", "audit", "upgrade hold", "backup save -",
 	} {
-		if got := program.Run(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "key,verdict\norder-0001,committed\n", strings.Fields(line)...); got.Code != ExitOK {
+		if got := program.Run(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "key,verdict\norder-0001,committed\n", strings.Fields(line)...); got.Code != cli.ExitOK {
 			t.Errorf("%s behind a proxy that removes Onced-Node: %+v, want exit code 0", line, got)
 		}
 	}
@@ -134,7 +136,7 @@ func TestReserveRejectsAGrantOfAnOlderGeneration(t *testing.T) {
 	restored := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		maps.Copy(w.Header(), http.Header{"Onced-Node": {"n1"}, "Onced-Generation": {"1"}, "Onced-Time": {"2020-01-01T00:00:00.000Z"}})
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprint(w, UnavailableBody)
+		fmt.Fprint(w, clitest.UnavailableBody)
 	}))
 	defer restored.Close()
 	deadline := make(chan string, 1)
@@ -142,10 +144,10 @@ func TestReserveRejectsAGrantOfAnOlderGeneration(t *testing.T) {
 		deadline <- r.Header.Get("Onced-Deadline")
 		w.Header().Set("Onced-Node", "n2")
 		w.WriteHeader(http.StatusCreated)
-		fmt.Fprint(w, ReservedBody)
+		fmt.Fprint(w, clitest.ReservedBody)
 	}))
 	defer behind.Close()
-	if got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", restored.URL+","+behind.URL); got.Code != ExitUnavailable {
+	if got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", restored.URL+","+behind.URL); got.Code != cli.ExitUnavailable {
 		t.Fatalf("reserve granted by a node of an older generation: %+v, want exit code 3", got)
 	}
 	if got := nodetest.Receive(t, deadline); !strings.HasPrefix(got, "2020-01-01T00:") {
@@ -156,9 +158,9 @@ func TestReserveRejectsAGrantOfAnOlderGeneration(t *testing.T) {
 // A proxy's 504 may hide a grant, so the user learns how to ask again.
 func TestProxyTimeoutReportsTheAttemptID(t *testing.T) {
 	t.Parallel()
-	proxy := NewFixedResponseNode(t, 504, "timeout")
+	proxy := clitest.NewFixedResponseNode(t, 504, "timeout")
 	got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", proxy.URL)
-	if got.Code != ExitUnavailable || !strings.Contains(got.Stderr, "--attempt-id "+proxy.ReceivedAttemptIDs(t)[0]) {
+	if got.Code != cli.ExitUnavailable || !strings.Contains(got.Stderr, "--attempt-id "+proxy.ReceivedAttemptIDs(t)[0]) {
 		t.Errorf("reserve after a proxy's 504: %+v, want exit code 3 and the attempt id", got)
 	}
 }

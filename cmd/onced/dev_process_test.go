@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/internal/lab/testio"
 )
 
@@ -15,7 +16,7 @@ import (
 // the command runs at the first paste alone.
 func TestDevExampleCommandsRunOnceAndThenReplay(t *testing.T) {
 	t.Parallel()
-	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(FreePortBlock(t, 3)))
+	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(clitest.FreePortBlock(t, 3)))
 	var stdout, stderr testio.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Start(); err != nil {
@@ -28,7 +29,7 @@ func TestDevExampleCommandsRunOnceAndThenReplay(t *testing.T) {
 		}
 	})
 
-	WaitUntilNoError(t, "dev is ready", func() error {
+	clitest.WaitUntilNoError(t, "dev is ready", func() error {
 		if !strings.Contains(stdout.String(), "Ctrl-C stops") {
 			return fmt.Errorf("printed %q, %q", stdout.String(), stderr.String())
 		}

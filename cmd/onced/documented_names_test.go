@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/onced/onced/cmd/onced/internal/cli"
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/lab/nodetest"
@@ -22,11 +24,11 @@ const alertsPagePath = "../../docs/repair/alerts.md"
 // Every command that a message tells people to type exists.
 func TestMessagesNameRealCommands(t *testing.T) {
 	t.Parallel()
-	root := rootCommand(&App{})
+	root := rootCommand(&cli.App{})
 	named := regexp.MustCompile(`(?:: |"|, |and )onced ((?:[a-z]+ ?)+)`)
 	seen := 0
 
-	for _, dir := range []string{"../../cluster", "../../cluster/storage", "../../fsm", "../../httpapi", "."} {
+	for _, dir := range []string{"../../cluster", "../../cluster/storage", "../../fsm", "../../httpapi", ".", "internal/cli", "internal/cli/*", "internal/server"} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil {
 			t.Fatal(err)
@@ -72,8 +74,8 @@ func TestRepairPagesNameRealMetricsAndAllChecks(t *testing.T) {
 	text := string(b) + string(checksPage)
 
 	// Two nodes, for the figures about peers.
-	endpoints, _ := program.StartDevCluster(t, "--nodes", "2", "--port", strconv.Itoa(FreePortBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
-	if got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[0]); got.Code != ExitOK {
+	endpoints, _ := program.StartDevCluster(t, "--nodes", "2", "--port", strconv.Itoa(clitest.FreePortBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
+	if got := program.Run(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[0]); got.Code != cli.ExitOK {
 		t.Fatalf("reserve: %+v, want exit code 0", got)
 	}
 	get := func(path string) string {

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
+	"github.com/onced/onced/cmd/onced/internal/cli/keys"
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
@@ -73,12 +75,12 @@ func TestExecRetriesItsCommitUntilARefusedAPITokenIsReplaced(t *testing.T) {
 	write("go", "")
 	nodetest.Eventually(t, "Close would have given up", func() bool { return commits.Load() > 13 || !first.Running() })
 	write("token", "new")
-	if got := AwaitProcessResult(first); got.Code != 0 || !strings.Contains(got.Stderr, "the key is committed") ||
+	if got := clitest.AwaitProcessResult(first); got.Code != 0 || !strings.Contains(got.Stderr, "the key is committed") ||
 		strings.Contains(got.Stderr, "was not recorded") {
 		t.Fatalf("exec after its API token was replaced: %+v, want exit code 0 and the key committed", got)
 	}
 
-	replay := AwaitProcessResult(nodetest.StartProgram(t, "onced", args...))
+	replay := clitest.AwaitProcessResult(nodetest.StartProgram(t, "onced", args...))
 	if effects, _ := os.ReadFile(filepath.Join(dir, "effects")); replay.Stdout != "receipt\n" || string(effects) != "paid\n" {
 		t.Errorf("the next exec: %+v with the effects %q, want the receipt replayed and one payment", replay, effects)
 	}
@@ -102,13 +104,13 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 		"--", "sh", "-c", `cd "$0"; trap 'touch stopped; exit 0' TERM; touch transfer-1; until [ -e stopped ]; do sleep 0.05; done; touch transfer-2`, dir,
 	}
 
-	stopped := AwaitProcessResult(nodetest.StartProgram(t, "onced", args...))
-	if stopped.Code != ExitExecFailed || !strings.Contains(stopped.Stderr, "did not record its exit code 0") {
+	stopped := clitest.AwaitProcessResult(nodetest.StartProgram(t, "onced", args...))
+	if stopped.Code != keys.ExitExecFailed || !strings.Contains(stopped.Stderr, "did not record its exit code 0") {
 		t.Fatalf("the first exec: %+v, want exit code 125 and no record", stopped)
 	}
 
 	cluster.Advance(time.Minute)
-	if redrive := AwaitProcessResult(nodetest.StartProgram(t, "onced", args...)); redrive.Code != 0 || !exists("transfer-2") {
+	if redrive := clitest.AwaitProcessResult(nodetest.StartProgram(t, "onced", args...)); redrive.Code != 0 || !exists("transfer-2") {
 		t.Errorf("the next exec: %+v, want it to make the second transfer", redrive)
 	}
 }
@@ -127,18 +129,18 @@ func TestExecNeverRecordsAnInterruptedJobAsDone(t *testing.T) {
 		first, next          int
 		runs                 string
 	}{
-		"exec gets SIGTERM":         {"1h", "kill $PPID" + wait, ExitExecFailed, 0, "xx"},
-		"the command handles it":    {"1h", "trap 'exit 0' TERM; kill $PPID" + wait, ExitExecFailed, 0, "xx"},
-		"only the command gets it":  {"1h", "kill $$", ExitExecFailed, 0, "xx"},
-		"exec gets SIGHUP":          {"1h", "trap 'exit 0' HUP; kill -HUP $PPID" + wait, ExitExecFailed, 0, "xx"},
-		"SIGHUP kills the command":  {"1h", "kill -HUP $$", ExitExecFailed, 0, "xx"},
-		"SIGHUP, and no window":     {"0s", "kill -HUP $PPID" + wait, ExitExecFailed, ExitExecFailed, "x"},
+		"exec gets SIGTERM":         {"1h", "kill $PPID" + wait, keys.ExitExecFailed, 0, "xx"},
+		"the command handles it":    {"1h", "trap 'exit 0' TERM; kill $PPID" + wait, keys.ExitExecFailed, 0, "xx"},
+		"only the command gets it":  {"1h", "kill $$", keys.ExitExecFailed, 0, "xx"},
+		"exec gets SIGHUP":          {"1h", "trap 'exit 0' HUP; kill -HUP $PPID" + wait, keys.ExitExecFailed, 0, "xx"},
+		"SIGHUP kills the command":  {"1h", "kill -HUP $$", keys.ExitExecFailed, 0, "xx"},
+		"SIGHUP, and no window":     {"0s", "kill -HUP $PPID" + wait, keys.ExitExecFailed, keys.ExitExecFailed, "x"},
 		"Ctrl-C":                    {"1h", "kill -INT $PPID" + wait, 130, 130, "x"},
 		"the command exits 143":     {"1h", "exit 143", 143, 143, "x"},
 		"another signal kills it":   {"1h", "kill -USR1 $PPID" + wait, 128 + int(syscall.SIGUSR1), 128 + int(syscall.SIGUSR1), "x"},
-		"no window":                 {"0s", "kill $PPID" + wait, ExitExecFailed, ExitExecFailed, "x"},
-		"no window, and it exits 0": {"0s", "trap 'exit 0' TERM; kill $PPID" + wait, ExitExecFailed, ExitExecFailed, "x"},
-		"the command gets it first": {"0s", "trap 'kill $PPID; exit 0' TERM; kill $$", ExitExecFailed, ExitExecFailed, "x"},
+		"no window":                 {"0s", "kill $PPID" + wait, keys.ExitExecFailed, keys.ExitExecFailed, "x"},
+		"no window, and it exits 0": {"0s", "trap 'exit 0' TERM; kill $PPID" + wait, keys.ExitExecFailed, keys.ExitExecFailed, "x"},
+		"the command gets it first": {"0s", "trap 'kill $PPID; exit 0' TERM; kill $$", keys.ExitExecFailed, keys.ExitExecFailed, "x"},
 		"Ctrl-C, and it exits 0":    {"1h", "trap 'exit 0' INT; kill -INT $PPID" + wait, 130, 130, "x"},
 		"Ctrl-C, and it exits 3":    {"0s", "trap 'exit 3' INT; kill -INT $PPID" + wait, 3, 3, "x"},
 		"SIGQUIT, and it exits 0":   {"0s", "trap 'exit 0' QUIT; kill -QUIT $PPID" + wait, 131, 131, "x"},
@@ -154,9 +156,9 @@ func TestExecNeverRecordsAnInterruptedJobAsDone(t *testing.T) {
 				"--", "sh", "-c", `printf x >>"$0"; [ $(cat "$0") = x ] || exit 0; ` + c.interruption, runs,
 			}
 
-			first := AwaitProcessResult(nodetest.StartProgram(t, "onced", args...))
+			first := clitest.AwaitProcessResult(nodetest.StartProgram(t, "onced", args...))
 			cluster.Advance(time.Minute)
-			next := AwaitProcessResult(nodetest.StartProgram(t, "onced", args...))
+			next := clitest.AwaitProcessResult(nodetest.StartProgram(t, "onced", args...))
 
 			if got, _ := os.ReadFile(runs); first.Code != c.first || next.Code != c.next || string(got) != c.runs {
 				t.Errorf("two execs: %+v and %+v after the runs %q, want the exit codes %d and %d after %q",
@@ -173,8 +175,8 @@ func TestExecReportsThatItsReleaseWasRefused(t *testing.T) { // not parallel: ex
 	url := startAPITokenRevokingNode(t, oncedtest.New(t), nil, func() bool { return true })
 	got := program.Run(t, []string{"ONCED_TOKEN=old"}, "",
 		"exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
-	if got.Code != ExitExecNotFound || !strings.Contains(got.Stderr, "could not be released") {
+	if got.Code != keys.ExitExecNotFound || !strings.Contains(got.Stderr, "could not be released") {
 		t.Errorf("exec of a missing command, with its release refused: %+v, want exit code %d and a warning",
-			got, ExitExecNotFound)
+			got, keys.ExitExecNotFound)
 	}
 }

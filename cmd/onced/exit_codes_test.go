@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onced/onced/cmd/onced/internal/cli"
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/idem"
 )
 
@@ -78,8 +80,8 @@ func TestAPIErrorsMapToExitCodes(t *testing.T) {
 // was sent, and says the same for each.
 func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 	t.Parallel()
-	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(UnavailableBody)
-	node := NewFixedResponseNode(t, 409, body)
+	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(clitest.UnavailableBody)
+	node := clitest.NewFixedResponseNode(t, 409, body)
 
 	for _, args := range [][]string{
 		{"reserve", "order-0001"},
@@ -110,7 +112,7 @@ func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 		{"token", "rm", "x"},
 	} {
 		got := program.Run(t, nil, "", append(args, "-o", "json", "--endpoints", node.URL)...)
-		if got.Code != ExitConflict || got.Stdout != body+"\n" || !strings.Contains(got.Stderr, "idempotency_stale_token") {
+		if got.Code != cli.ExitConflict || got.Stdout != body+"\n" || !strings.Contains(got.Stderr, "idempotency_stale_token") {
 			t.Errorf("%v as JSON after a 409: %+v, want exit code 5, the problem on stdout and its code on stderr",
 				args, got)
 		}
@@ -121,7 +123,7 @@ func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 // tells how to go on.
 func TestUnavailableClusterGivesExitCode3(t *testing.T) {
 	t.Parallel()
-	node := NewFixedResponseNode(t, 503, UnavailableBody)
+	node := clitest.NewFixedResponseNode(t, 503, clitest.UnavailableBody)
 	for _, args := range [][]string{
 		{"fail", "order-0001", "--token", "1", "--error-code", "x"},
 		{"extend", "order-0001", "--token", "1"},
@@ -131,12 +133,12 @@ func TestUnavailableClusterGivesExitCode3(t *testing.T) {
 		{"sweep"},
 	} {
 		got := program.Run(t, nil, "", append(args, "--endpoints", node.URL)...)
-		if got.Code != ExitUnavailable || !strings.Contains(got.Stderr, "retry the same command") {
+		if got.Code != cli.ExitUnavailable || !strings.Contains(got.Stderr, "retry the same command") {
 			t.Errorf("%v without a leader: %+v, want exit code 3 and the advice to retry", args, got)
 		}
 	}
 	for _, args := range [][]string{{"key", "ls"}, {"ns", "ls"}, {"audit"}, {"check", "ready"}, {"check", "live"}} {
-		if got := program.Run(t, nil, "", append(args, "--endpoints", node.URL)...); got.Code != ExitUnavailable {
+		if got := program.Run(t, nil, "", append(args, "--endpoints", node.URL)...); got.Code != cli.ExitUnavailable {
 			t.Errorf("%v without a leader: %+v, want exit code 3", args, got)
 		}
 	}

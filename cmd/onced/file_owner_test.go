@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cmd/onced/internal/cli"
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
@@ -27,13 +29,13 @@ func dirOwnedByNodeUser(t *testing.T) string {
 		nodetest.SkipForMissing(t, "root")
 	}
 	dir := t.TempDir()
-	RequireNoError(t, os.Chown(dir, nodeUID, nodeUID))
+	clitest.RequireNoError(t, os.Chown(dir, nodeUID, nodeUID))
 	return dir
 }
 
 func assertOwnedByNodeUser(t *testing.T, after, dir string) {
 	t.Helper()
-	RequireNoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+	clitest.RequireNoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		var info syscall.Stat_t
 		if err == nil {
 			err = syscall.Lstat(path, &info)
@@ -74,18 +76,18 @@ func TestRootKeepsTheFileOwnerInEveryCommand(t *testing.T) {
 	stop := serve(data)
 	exists(archive + "/*/*/bases/[^.]*")
 	exists(data + "-backups/[^.]*.onced")
-	if got := program.Run(t, nil, "", "backup", "save", saved, "--endpoints", "http://"+api); got.Code != ExitOK {
+	if got := program.Run(t, nil, "", "backup", "save", saved, "--endpoints", "http://"+api); got.Code != cli.ExitOK {
 		t.Fatalf("backup save: %+v, want exit code 0", got)
 	}
 	stop()
 	assertOwnedByNodeUser(t, "server and backup save", dir)
 
-	run(ExitOK, "node", "readdress", "--data-dir", data, "--peer-addr", moved, "--cluster", "n1="+moved, "--not-a-copy")
-	RequireNoError(t, os.Remove(data+"/LOCK"))
-	run(ExitRefused, "recover", "--data-dir", data, "--gone", "n7")
-	run(ExitOK, "recover", "--data-dir", data, "--gone", "none")
-	run(ExitOK, "backup", "restore", saved, "--data-dir", dir+"/from/backup", "--peer-addr", peer)
-	run(ExitOK, "backup", "restore", archive, "--data-dir", dir+"/drill", "--peer-addr", peer)
+	run(cli.ExitOK, "node", "readdress", "--data-dir", data, "--peer-addr", moved, "--cluster", "n1="+moved, "--not-a-copy")
+	clitest.RequireNoError(t, os.Remove(data+"/LOCK"))
+	run(cli.ExitRefused, "recover", "--data-dir", data, "--gone", "n7")
+	run(cli.ExitOK, "recover", "--data-dir", data, "--gone", "none")
+	run(cli.ExitOK, "backup", "restore", saved, "--data-dir", dir+"/from/backup", "--peer-addr", peer)
+	run(cli.ExitOK, "backup", "restore", archive, "--data-dir", dir+"/drill", "--peer-addr", peer)
 
 	stop = serve(dir + "/drill")
 	exists(archive + "/family/*/*")
@@ -96,14 +98,14 @@ func TestRootKeepsTheFileOwnerInEveryCommand(t *testing.T) {
 func TestRootKeepsTheOwnerOfAClustersFolder(t *testing.T) {
 	t.Parallel()
 	folder := filepath.Join(dirOwnedByNodeUser(t), "onced-cluster")
-	program.Run(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).AssertExitAndOutput(t, ExitOK, "n1")
+	program.Run(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).AssertExitAndOutput(t, cli.ExitOK, "n1")
 	var key syscall.Stat_t
 	if err := syscall.Lstat(folder+"/ca/ca.key", &key); err != nil || key.Uid != 0 {
 		t.Errorf("the key of a new CA belongs to user %d (%v), want root", key.Uid, err)
 	}
-	RequireNoError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, _ error) error { return os.Lchown(path, nodeUID, nodeUID) }))
+	clitest.RequireNoError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, _ error) error { return os.Lchown(path, nodeUID, nodeUID) }))
 	for _, flag := range []string{"--renew", "--client=shop"} {
-		program.Run(t, nil, "", "init", flag, "--dir", folder).AssertExitAndOutput(t, ExitOK)
+		program.Run(t, nil, "", "init", flag, "--dir", folder).AssertExitAndOutput(t, cli.ExitOK)
 		assertOwnedByNodeUser(t, flag, folder)
 	}
 }
@@ -119,8 +121,8 @@ func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 	defer node.Close()
 
 	for _, prefix := range []string{"created", "replaced"} {
-		PostToCluster(t, cluster, "cancel", `{"key":"`+prefix+`","reason":"r"}`)
-		program.Run(t, nil, "", auditExportArgs(node.URL, cursorFile)...).AssertExitAndOutput(t, ExitOK)
+		clitest.PostToCluster(t, cluster, "cancel", `{"key":"`+prefix+`-0001","reason":"r"}`)
+		program.Run(t, nil, "", auditExportArgs(node.URL, cursorFile)...).AssertExitAndOutput(t, cli.ExitOK)
 		assertOwnedByNodeUser(t, "the cursor is "+prefix, cursorFile)
 	}
 }
@@ -128,10 +130,10 @@ func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 	t.Parallel()
 	dir, rootsDir, cluster := dirOwnedByNodeUser(t), t.TempDir(), oncedtest.New(t)
-	PostToCluster(t, cluster, "cancel", `{"key":"order","reason":"r"}`)
+	clitest.PostToCluster(t, cluster, "cancel", `{"key":"order-0001","reason":"r"}`)
 	audited := httptest.NewServer(cluster)
 	defer audited.Close()
-	whole := BackupWithCommittedKey(t, time.Now())
+	whole := clitest.BackupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
 		_, _ = io.WriteString(w, whole)
@@ -139,7 +141,7 @@ func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 	defer node.Close()
 
 	file := rootsDir + "/file"
-	RequireNoError(t, errors.Join(
+	clitest.RequireNoError(t, errors.Join(
 		os.Symlink(file, dir+"/users"), os.Lchown(dir+"/users", nodeUID, nodeUID),
 		os.Symlink(rootsDir, dir+"/users-dir"), os.Lchown(dir+"/users-dir", nodeUID, nodeUID),
 		os.Symlink("users", dir+"/roots-to-users"), os.Symlink(file, dir+"/roots"), os.Symlink(rootsDir, dir+"/roots-dir"),
@@ -147,11 +149,11 @@ func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 
 	for name, followed := range map[string]bool{"users": false, "users-dir/file": false, "roots-to-users": false, "roots": true, "roots-dir/file": true} {
 		for _, args := range [][]string{{"backup", "save", dir + "/" + name, "--endpoints", node.URL}, auditExportArgs(audited.URL, dir+"/"+name)} {
-			RequireNoError(t, os.WriteFile(file, nil, 0o600))
+			clitest.RequireNoError(t, os.WriteFile(file, nil, 0o600))
 			got := program.Run(t, nil, "", args...)
 			written, err := os.ReadFile(file)
-			RequireNoError(t, err)
-			if (len(written) > 0) != followed || (got.Code == ExitOK) != followed || strings.Contains(got.Stderr, "belongs to user 4001") == followed {
+			clitest.RequireNoError(t, err)
+			if (len(written) > 0) != followed || (got.Code == cli.ExitOK) != followed || strings.Contains(got.Stderr, "belongs to user 4001") == followed {
 				t.Errorf("%s as root through the link %s wrote %d bytes: %+v; want the link followed: %t",
 					args[0], name, len(written), got, followed)
 			}
@@ -170,9 +172,9 @@ func TestPermissionErrorIsNotReportedAsDamagedData(t *testing.T) {
 	}
 
 	saved, port := t.TempDir()+"/saved.onced", nodetest.FreePorts(t, 2)
-	RequireNoError(t, os.WriteFile(saved, []byte(BackupWithCommittedKey(t, time.Now())), 0o644))
+	clitest.RequireNoError(t, os.WriteFile(saved, []byte(clitest.BackupWithCommittedKey(t, time.Now())), 0o644))
 	data := filepath.Join(t.TempDir(), "data")
-	program.Run(t, nil, "", "backup", "restore", "--data-dir", data, saved).AssertExitAndOutput(t, ExitOK)
+	program.Run(t, nil, "", "backup", "restore", "--data-dir", data, saved).AssertExitAndOutput(t, cli.ExitOK)
 
 	// Without these capabilities, the permissions of a file count for root too.
 	asPlainUser := []string{"--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all", "onced"}
@@ -193,7 +195,7 @@ func TestPermissionErrorIsNotReportedAsDamagedData(t *testing.T) {
 		}
 		chmod := func(mode os.FileMode) {
 			for _, file := range files {
-				RequireNoError(t, os.Chmod(file, mode))
+				clitest.RequireNoError(t, os.Chmod(file, mode))
 			}
 		}
 
@@ -201,7 +203,7 @@ func TestPermissionErrorIsNotReportedAsDamagedData(t *testing.T) {
 		for _, command := range commands {
 			p := nodetest.StartProgram(t, "setpriv", slices.Concat(asPlainUser, command)...)
 			code, said := p.WaitForExit(), p.Stderr.String()
-			if code == ExitOK || !strings.Contains(said, "permission denied") || strings.Contains(said, "damaged") || strings.Contains(said, "disk failed") {
+			if code == cli.ExitOK || !strings.Contains(said, "permission denied") || strings.Contains(said, "damaged") || strings.Contains(said, "disk failed") {
 				t.Errorf("%s with %s unreadable: exit code %d, %q; want a failure that blames only the permissions",
 					command[0], pattern, code, said)
 			}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/cmd/onced/internal/cli"
 )
 
 func TestAliasesResolveToTheirCommands(t *testing.T) {
@@ -21,7 +23,7 @@ func TestAliasesResolveToTheirCommands(t *testing.T) {
 		"token remove": "token rm",
 		"token revoke": "token rm",
 	} {
-		cmd, rest, err := rootCommand(&App{}).Find(strings.Fields(alias))
+		cmd, rest, err := rootCommand(&cli.App{}).Find(strings.Fields(alias))
 		if err != nil || len(rest) > 0 || cmd.CommandPath() != "onced "+command {
 			t.Errorf("onced %s runs %q with %q (%v), want onced %s", alias, cmd.CommandPath(), rest, err, command)
 		}
@@ -53,7 +55,7 @@ func TestHelpContainsCommonSearchTerms(t *testing.T) {
 // argument that it does not know.
 func TestEveryCommandHasAnExample(t *testing.T) {
 	t.Parallel()
-	root := rootCommand(&App{})
+	root := rootCommand(&cli.App{})
 	seen := 0
 	var walk func(path []string)
 	walk = func(path []string) {
@@ -71,7 +73,7 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 					strings.Join(path, " "), cmd.Short)
 			}
 			got := program.Run(t, nil, "", append(path, "--no-such-flag")...)
-			if got.Code != ExitUsage || !strings.Contains(got.Stderr, "--help") {
+			if got.Code != cli.ExitUsage || !strings.Contains(got.Stderr, "--help") {
 				t.Errorf("%s --no-such-flag: %+v, want exit code 2 and a hint at --help", strings.Join(path, " "), got)
 			}
 		}
@@ -99,7 +101,7 @@ func TestHelpListsEachCommandOnceAndTheSingleCallsLast(t *testing.T) {
 		listed = append(listed, m[1])
 	}
 	want := []string{"completion", "help"} // cobra adds them when it runs
-	for _, cmd := range rootCommand(&App{}).Commands() {
+	for _, cmd := range rootCommand(&cli.App{}).Commands() {
 		want = append(want, cmd.Name())
 	}
 	slices.Sort(want)

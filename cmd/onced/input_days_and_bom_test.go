@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onced/onced/cmd/onced/internal/cli"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -43,7 +44,7 @@ func TestInputsAcceptDayDurationsAndByteOrderMarks(t *testing.T) {
 			_, _ = io.WriteString(w, `{"status":403,"code":"forbidden"}`)
 		}))
 
-		a := &App{Stdout: &seen, Stderr: &seen, Environ: []string{"ONCED_ENDPOINTS=" + node.URL, "ONCED_TOKEN_FILE=" + save("secret")}}
+		a := &cli.App{Stdout: &seen, Stderr: &seen, Environ: []string{"ONCED_ENDPOINTS=" + node.URL, "ONCED_TOKEN_FILE=" + save("secret")}}
 		a.Run(t.Context(), program, args...)
 		node.Close()
 		if !strings.Contains(seen.String(), want) {

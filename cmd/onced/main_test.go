@@ -5,14 +5,12 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 )
 
-var program = Program(rootCommand)
+var program = clitest.Program(rootCommand)
 
 func TestMain(m *testing.M) {
-	nodetest.CollectGarbageLessOften()
-	nodetest.LengthenTimeouts()
-	nodetest.SetParallelism(6)
+	clitest.PrepareProcess()
 	testscript.Main(m, map[string]func(){"onced": main})
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/onced/onced/cmd/onced/internal/cli"
 )
 
 // runOnTerminal runs a command whose output goes to a pseudo-terminal, and returns what that got.
@@ -33,7 +35,7 @@ func runOnTerminal(t *testing.T, args ...string) string {
 	}
 	go func() {
 		defer terminal.Close()
-		(&App{Stdin: strings.NewReader(""), Stdout: terminal, Stderr: terminal}).Run(t.Context(), program, args...)
+		(&cli.App{Stdin: strings.NewReader(""), Stdout: terminal, Stderr: terminal}).Run(t.Context(), program, args...)
 	}()
 	shown, _ := io.ReadAll(screen) // ends with EIO when the other side is closed
 	return string(shown)

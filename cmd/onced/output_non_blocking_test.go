@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cmd/onced/internal/cli"
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
 )
@@ -56,7 +58,7 @@ func TestNodeAndGatewayServeAndStopWhileLogOutputIsBlocked(t *testing.T) {
 		}
 		t.Cleanup(p.Kill)
 		for path, want := range map[string]string{"/readyz": "", "/metrics": metric + " 0"} {
-			WaitUntilNoError(t, args[0]+" serves "+path, func() error { return checkURLServesText("http://"+address+path, want) })
+			clitest.WaitUntilNoError(t, args[0]+" serves "+path, func() error { return checkURLServesText("http://"+address+path, want) })
 		}
 		return p
 	}
@@ -70,7 +72,7 @@ func TestNodeAndGatewayServeAndStopWhileLogOutputIsBlocked(t *testing.T) {
 		if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
-		if code, ended := p.Wait(time.Minute); !ended || code != ExitOK {
+		if code, ended := p.Wait(time.Minute); !ended || code != cli.ExitOK {
 			t.Errorf("%s with a blocked log after SIGTERM: ended = %v, exit code %d; want it to end with 0",
 				p.Cmd.Args[1], ended, code)
 		}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/onced/onced/cmd/onced/internal/cli"
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/lab/testio"
 )
@@ -26,13 +28,13 @@ func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 		if gone.Load() {
 			panic(http.ErrAbortHandler)
 		}
-		_, _ = io.WriteString(w, UncertainBody)
+		_, _ = io.WriteString(w, clitest.UncertainBody)
 	}))
 	defer node.Close()
 
 	ctx, interrupt := context.WithCancel(t.Context())
 	var stdout, stderr testio.Buffer
-	a := &App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr}
+	a := &cli.App{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr}
 	code := make(chan int, 1)
 	go func() {
 		code <- a.Run(ctx, program, "key", "get", "order-0001", "-n", "payments", "--watch", "--endpoints", node.URL)
@@ -46,16 +48,16 @@ func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 		}
 	}
 
-	WaitUntilNoError(t, "--watch prints the first frame", shown("order-0001"))
+	clitest.WaitUntilNoError(t, "--watch prints the first frame", shown("order-0001"))
 	gone.Store(true)
-	WaitUntilNoError(t, "--watch marks the frame as old", shown(" OLD: no node responded"))
+	clitest.WaitUntilNoError(t, "--watch marks the frame as old", shown(" OLD: no node responded"))
 	last := stdout.String()
 	if !strings.Contains(last[strings.LastIndex(last, " OLD: "):], "order-0001") {
 		t.Errorf("--watch without a node printed %q, want the last frame below the warning", last)
 	}
 
 	interrupt()
-	if got := nodetest.Receive(t, code); got != ExitOK {
+	if got := nodetest.Receive(t, code); got != cli.ExitOK {
 		t.Errorf("--watch after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/onced/onced/cmd/onced/internal/cli"
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -17,9 +19,9 @@ const lastValueCounts = "only the last value of a repeated flag counts: "
 func checkFlagsOnly(t *testing.T, args ...string) (warnings string, err error) {
 	t.Helper()
 	var stdout, stderr strings.Builder
-	root := rootCommand(&App{Stdout: &stdout, Stderr: &stderr, Args: args})
+	root := rootCommand(&cli.App{Stdout: &stdout, Stderr: &stderr, Args: args})
 	cmd, _, err := root.Find(args)
-	RequireNoError(t, err)
+	clitest.RequireNoError(t, err)
 	cmd.Args, cmd.PreRun, cmd.RunE = cobra.ArbitraryArgs, nil, func(*cobra.Command, []string) error { return nil }
 
 	root.SetArgs(args)
@@ -27,12 +29,12 @@ func checkFlagsOnly(t *testing.T, args ...string) (warnings string, err error) {
 	if stdout.Len() > 0 {
 		t.Errorf("%q printed %q to stdout, want nothing", args, &stdout)
 	}
-	return strings.TrimSpace(strings.TrimPrefix(stderr.String(), "onced: warning: ")) + cmd.Annotations[RepeatedFlagsWarning], err
+	return strings.TrimSpace(strings.TrimPrefix(stderr.String(), "onced: warning: ")) + cmd.Annotations[cli.RepeatedFlagsWarning], err
 }
 
 func TestEveryRepeatedFlagAccumulatesWarnsOrIsRefused(t *testing.T) {
 	t.Parallel()
-	for left := rootCommand(&App{}).Commands(); len(left) > 0; left = slices.Concat(left[1:], left[0].Commands()) {
+	for left := rootCommand(&cli.App{}).Commands(); len(left) > 0; left = slices.Concat(left[1:], left[0].Commands()) {
 		left[0].Flags().VisitAll(func(f *pflag.Flag) {
 			given := "--" + f.Name + "=" + f.DefValue
 			if f.Value.Type() == "string" {
@@ -77,14 +79,14 @@ func TestRepeatedFlagsAreFoundInEverySpelling(t *testing.T) {
 
 func TestLastValueWinsButASecondInputFileIsRefused(t *testing.T) {
 	t.Parallel()
-	program.Run(t, nil, "", "version", "-o", "text", "-o", "json").AssertExitAndOutput(t, ExitOK, `"version"`, lastValueCounts+"--output")
+	program.Run(t, nil, "", "version", "-o", "text", "-o", "json").AssertExitAndOutput(t, cli.ExitOK, `"version"`, lastValueCounts+"--output")
 	program.Run(t, nil, "", "reconcile", "keys.csv", "--log", "a", "--ledger", "b", "--ledger", "c").
-		AssertExitAndOutput(t, ExitUsage, "--ledger can be given only once")
+		AssertExitAndOutput(t, cli.ExitUsage, "--ledger can be given only once")
 }
 
 func TestGatewayLogsRepeatedFlagsInItsLogFormat(t *testing.T) {
 	t.Parallel()
-	node := NewFixedResponseNode(t, 200, `{"name":"default","version":1,"policy":{}}`)
+	node := clitest.NewFixedResponseNode(t, 200, `{"name":"default","version":1,"policy":{}}`)
 	gateway := nodetest.Start(t, "gateway", "--namespace", "default", "--endpoints", node.URL, "--upstream", node.URL, "--listen", "127.0.0.1:0",
 		"--admin-listen", "127.0.0.1:0", "--log-format", "json", "--methods", "POST", "--methods", "PUT")
 	nodetest.Eventually(t, "the gateway has logged the warning", func() bool {

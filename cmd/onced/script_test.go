@@ -16,6 +16,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
@@ -32,7 +33,7 @@ func TestClusterScripts(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			t := env.T().(testing.TB)
 			env.Values["test"] = t
-			endpoints, _ := program.StartDevCluster(t, "--port", strconv.Itoa(FreePortBlock(t, 3)))
+			endpoints, _ := program.StartDevCluster(t, "--port", strconv.Itoa(clitest.FreePortBlock(t, 3)))
 			env.Setenv("ONCED_ENDPOINTS", strings.Join(endpoints, ","))
 			for i, e := range endpoints {
 				env.Setenv("N"+strconv.Itoa(i+1), e)

@@ -15,7 +15,8 @@ func TestEveryExitCodeIsExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	explanations, seen := exitCodes+readPages(t, "docs")["code/exec.md"], 0
-	for _, spec := range findNodes[*ast.ValueSpec](slices.Concat(code["cmd/onced"], code["internal/errcode"], code["cluster/storage"])...) {
+	files := slices.Concat(code["cmd/onced/internal/cli"], code["cmd/onced/internal/cli/keys"], code["internal/errcode"], code["cluster/storage"])
+	for _, spec := range findNodes[*ast.ValueSpec](files...) {
 		if name := spec.Names[0].Name; strings.HasPrefix(strings.ToLower(name), "exit") && len(spec.Values) == 1 {
 			if number, ok := spec.Values[0].(*ast.BasicLit); ok {
 				seen++

@@ -72,7 +72,7 @@ var effectTestByFault = map[string]string{
 func TestEveryFaultHasDescriptionAndEffectTest(t *testing.T) {
 	t.Parallel()
 	var source []byte
-	for _, pattern := range []string{"*_test.go", "../../../cmd/onced/clock_chaos_test.go"} {
+	for _, pattern := range []string{"*_test.go", "../../../cmd/onced/internal/server/clock_chaos_test.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package main
-
-import "time"
-
-// machineUptime returns nil: only Linux tells for how long the machine has been up.
-func machineUptime() func() time.Duration { return nil }
