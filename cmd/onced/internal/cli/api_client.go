@@ -32,6 +32,7 @@ type APIClient struct {
 	IfMatch      uint64 // version that the resource of every call must have; 0: any
 }
 
+// AddFlags adds the flags for the connection, and -o.
 func (c *APIClient) AddFlags(cmd *cobra.Command) {
 	c.AddConnectionFlags(cmd)
 	c.Out.AddFlag(cmd)

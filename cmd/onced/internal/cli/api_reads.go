@@ -27,6 +27,7 @@ func (c *APIClient) FetchRecordIfExists(ctx context.Context, a *App, namespace, 
 	return FetchRecordWith(ctx, caller, namespace, storedKey)
 }
 
+// FetchRecordWith is FetchRecordIfExists for a caller that exists already.
 func FetchRecordWith(ctx context.Context, caller apicall.SinglePassCaller, namespace, storedKey string) (*idem.Record, error) {
 	r, err := caller.Do(ctx, &apicall.Request{Method: http.MethodGet, Path: NamespaceAPIPath(namespace, "records", storedKey)})
 	if p, ok := errors.AsType[*apicall.Refusal](err); ok && p.Problem.Code == idem.CodeNotFound {

@@ -19,6 +19,7 @@ type Setting struct {
 	Usage    string
 }
 
+// IsPathValue reports whether value names a file or a directory for this setting.
 func (s Setting) IsPathValue(value string) bool {
 	return s.IsPath && value != "" && (!s.orURL || target.IsPath(value))
 }
@@ -30,6 +31,7 @@ const (
 		"until then it also has responses that were redacted or have expired"
 )
 
+// Settings are all settings of a node, in the order of the help. ParseConfig checks their values.
 var Settings = []Setting{
 	{Name: "node-id", Default: "n1", Usage: "permanent, unique id of this node; it must be in --cluster"},
 	{Name: "data-dir", IsPath: true, Usage: "directory of this node's data (required)"},

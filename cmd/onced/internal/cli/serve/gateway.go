@@ -61,6 +61,7 @@ func acceptOnlyPreserveHostArg(cmd *cobra.Command, args []string) error {
 	return cobra.NoArgs(cmd, args)
 }
 
+// GatewayCommand returns the command gateway, without its subcommands.
 func GatewayCommand(a *cli.App) *cobra.Command {
 	var configFile string
 	cmd := &cobra.Command{

@@ -18,6 +18,7 @@ import (
 	"github.com/onced/onced/internal/fsowner"
 )
 
+// ServerCommand returns the command server.
 func ServerCommand(a *cli.App) *cobra.Command {
 	var configFile string
 	cmd := &cobra.Command{

@@ -39,6 +39,7 @@ func EnvVariableName(name string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 }
 
+// AddFlags adds a flag for each setting, in their order.
 func AddFlags(cmd *cobra.Command, settings []server.Setting) {
 	cmd.Flags().SortFlags = false
 	for _, s := range settings {

@@ -37,6 +37,7 @@ type gatewayInit struct {
 	gateway         clusterdir.Gateway
 }
 
+// GatewayInitCommand returns the command that serve.Commands puts below gateway.
 func GatewayInitCommand(a *cli.App) *cobra.Command {
 	g := &gatewayInit{app: a}
 	g.cmd = &cobra.Command{
