@@ -180,3 +180,42 @@ func TestExecReportsThatItsReleaseWasRefused(t *testing.T) { // not parallel: ex
 			got, keys.ExitExecNotFound)
 	}
 }
+
+// A restore is played by a second cluster, which does not know the key.
+func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
+	t.Parallel()
+	before, restored, dir := oncedtest.New(t), oncedtest.New(t), t.TempDir()
+	var renewals atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := os.Stat(filepath.Join(dir, "steps")); err != nil {
+			before.ServeHTTP(w, r)
+			return
+		}
+		if path.Base(r.URL.Path) == "extend" && renewals.Add(1) == 3 {
+			_ = os.WriteFile(filepath.Join(dir, "go"), nil, 0o600)
+		}
+		restored.ServeHTTP(w, r)
+	}))
+	t.Cleanup(node.Close)
+	shell := func(script string) clitest.Result {
+		return clitest.AwaitProcessResult(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
+	}
+	const job = `exec onced exec --no-discovery --key migrate-0042 --ttl 30d --lease 1s -- ` +
+		`sh -c 'echo 1 >>steps; until [ -e go ]; do sleep 0.05; done; echo 2 >>steps; exit 3'`
+
+	first := shell(job)
+	_, remedy, _ := strings.Cut(first.Stderr, "record it with: ")
+	remedy, _, _ = strings.Cut(remedy, "\n")
+	if first.Code != 3 || remedy == "" {
+		t.Fatalf("exec: %+v, want the command's exit code 3 and a way to record it", first)
+	}
+
+	if got := shell("onced ns hold default --reason restored; " + remedy + "; onced ns open default --reason imported"); got.Code != 0 {
+		t.Fatalf("%s: %+v, want it to record the outcome", remedy, got)
+	}
+	restored.Advance(29 * 24 * time.Hour)
+	replay := shell(job)
+	if steps, _ := os.ReadFile(filepath.Join(dir, "steps")); replay.Code != 3 || string(steps) != "1\n2\n" {
+		t.Errorf("the next exec: %+v with the steps %q, want exit code 3 and each step once", replay, steps)
+	}
+}

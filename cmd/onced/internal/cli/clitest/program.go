@@ -28,8 +28,8 @@ func NewProgram(groups ...func(*cli.App) []*cobra.Command) Program {
 			commands = append(commands, group(a)...)
 		}
 		root := a.NewRoot(commands...)
-		root.FParseErrWhitelist.UnknownFlags = true
-		root.RunE = func(*cobra.Command, []string) error {
+		root.DisableFlagParsing = true
+		root.Args = func(*cobra.Command, []string) error {
 			panic(fmt.Sprintf("onced %q is in no group of this test's program: add its group in main_test.go", a.Args))
 		}
 		return root

@@ -3,10 +3,11 @@ package watch
 import (
 	"testing"
 
+	"github.com/onced/onced/cmd/onced/internal/cli/admin"
 	"github.com/onced/onced/cmd/onced/internal/cli/clitest"
 )
 
-var program = clitest.NewProgram(Commands)
+var program = clitest.NewProgram(Commands, admin.Commands)
 
 func TestMain(m *testing.M) {
 	clitest.PrepareProcess()
