@@ -21,14 +21,14 @@ const DefaultEndpoint = "http://127.0.0.1:4747"
 // APIClient has the flags of a command that calls the HTTP API, and sends its calls. A call tries the
 // endpoints in turn until one node decides it. The client keeps no connection state, so a command may
 // copy it to change the endpoints or the timeout of some calls. What the responses have shown of the
-// cluster is in app.observed, which all copies share.
+// cluster is in App.Observed, which all copies share.
 type APIClient struct {
 	EndpointList string
 	TrustFlags   TLSAndLineageFlags
 	Timeout      time.Duration
 	Out          OutputFormat
 	TokenFile    string
-	Token        string // from tokenFile or the environment; set by endpoints
+	Token        string // from TokenFile or the environment; set by LoadEndpointsAndToken
 	IfMatch      uint64 // version that the resource of every call must have; 0: any
 }
 

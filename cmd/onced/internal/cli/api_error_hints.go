@@ -46,7 +46,7 @@ func (s ErrorHintSubject) CommandLineForKey(verb, key string, flags ...string) s
 	return strings.Join(append([]string{s.CommandLineWithNamespace(words)}, flags...), " ")
 }
 
-// ExplainCallError converts an error of APIClient.do into the error that ends the command: the
+// ExplainCallError converts an error of APIClient.Do into the error that ends the command: the
 // problem in words, its exit code, and what to type next. With -o json it also prints
 // the problem's body on stdout, for programs.
 func (a *App) ExplainCallError(err error, subject ErrorHintSubject, out OutputFormat) error {

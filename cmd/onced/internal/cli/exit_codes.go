@@ -153,7 +153,7 @@ func ExitCodeForProblem(code idem.Code, status int) int {
 	return ExitInternal
 }
 
-// ExitCodeForError returns the exit code for an error of APIClient.do, or of a command.
+// ExitCodeForError returns the exit code for an error of APIClient.Do, or of a command.
 func ExitCodeForError(err error) int {
 	if e := AsExitError(err); e != nil {
 		return e.Code

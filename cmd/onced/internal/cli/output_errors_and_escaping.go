@@ -29,7 +29,7 @@ func (s *ErrorTrackingStdout) Write(b []byte) (int, error) {
 		if s.err == nil {
 			s.err = err
 		}
-		err = s.err // so that app.run recognises it, whichever write a command checks
+		err = s.err // so that App.Run recognises it, whichever write a command checks
 	}
 	return n, err
 }
