@@ -1,5 +1,5 @@
 // Package backup writes, checks and compares backups, and keeps a node's schedule of
-// them. Restoring one is cluster.Reseed.
+// them. Package reseed restores one.
 package backup
 
 import (

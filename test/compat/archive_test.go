@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/archive/target"
@@ -65,19 +66,19 @@ func assertArchiveRestores(t *testing.T, dir string) {
 		t.Fatalf("verifying the archive found faults: %v", faults)
 	}
 
-	reseed := func() cluster.Reseed {
-		return cluster.Reseed{DataDir: t.TempDir(), Now: c.End.Time.Std().Add(time.Minute), Logger: slog.New(slog.DiscardHandler), Rand: rand.Reader}
+	newSeeder := func() reseed.Seeder {
+		return reseed.Seeder{DataDir: t.TempDir(), Now: c.End.Time.Std().Add(time.Minute), Logger: slog.New(slog.DiscardHandler), Rand: rand.Reader}
 	}
 	for index, hash := range want.Hashes {
 		job := restore.NewJob(c)
 		job.Until.Index = index
-		got := must(reseed().TryArchive(t.Context(), job, func(*fsm.Machine) error { return nil }))(t)
+		got := must(newSeeder().TryArchive(t.Context(), job, func(*fsm.Machine) error { return nil }))(t)
 		if fmt.Sprintf("%016x", got.StateHash) != hash {
 			t.Errorf("index %d has the state hash %016x, and had %s: a new rule needs a new level", index, got.StateHash, hash)
 		}
 	}
 
-	r := reseed()
+	r := newSeeder()
 	made, _, err := r.FromArchive(t.Context(), cluster.Member{ID: "n1", Address: "n1:4748"}, restore.NewJob(c))
 	if err != nil || made.Index != want.Last || fmt.Sprintf("%016x", made.StateHash) != want.Hashes[want.Last] {
 		t.Fatalf("restore from the archive = %+v, %v, want index %d and state hash %s",
@@ -87,7 +88,7 @@ func assertArchiveRestores(t *testing.T, dir string) {
 }
 
 // assertResponsesDecrypt requires that a restored data directory has the responses under their old keys.
-func assertResponsesDecrypt(t *testing.T, r cluster.Reseed, keys *encryption.Keyring, want map[string]string) {
+func assertResponsesDecrypt(t *testing.T, r reseed.Seeder, keys *encryption.Keyring, want map[string]string) {
 	file := must(os.Create(filepath.Join(t.TempDir(), "backup")))(t)
 	defer file.Close()
 	must(0, r.Backup(file))(t)

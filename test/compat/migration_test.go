@@ -16,7 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
@@ -164,7 +164,7 @@ func (r release) testKilledMigration(t *testing.T) {
 			}
 			for n := 1; n <= 3; n++ {
 				state := sha256.New()
-				must(0, cluster.Reseed{DataDir: d.dataDir(n), Logger: slog.New(slog.DiscardHandler)}.Backup(state))(t)
+				must(0, reseed.Seeder{DataDir: d.dataDir(n), Logger: slog.New(slog.DiscardHandler)}.Backup(state))(t)
 				states[string(state.Sum(nil))] = true
 			}
 			if !more {

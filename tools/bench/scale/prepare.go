@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	onced "github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -166,7 +167,7 @@ func createNodeData(n *node, at time.Time) error {
 	defer backup.Close()
 	go func() { _, err := empty.m.View().WriteTo(w); w.CloseWithError(err) }()
 	ids := mathrand.NewChaCha8([32]byte{}) // always the same, so the state of one such node fits another
-	restore := onced.Reseed{
+	restore := reseed.Seeder{
 		DataDir: n.Data,
 		Now:     at,
 		NoHold:  seedClusterID,

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive/restore"
@@ -45,7 +45,7 @@ func (r *RestoreChecker) inspectArchiveAdvice() string {
 
 // checkArchives refuses if a cluster still writes to the source or to the node's archive, or if a backup is
 // older than that archive.
-func (r *RestoreChecker) checkArchives(o cluster.Outline) error {
+func (r *RestoreChecker) checkArchives(o reseed.Outline) error {
 	own := r.scanOwnArchive()
 	if err := r.refuseIfArchiveGrows(r.SourceClusters); err != nil {
 		return err
@@ -97,14 +97,14 @@ func (r *RestoreChecker) refuseIfArchiveGrows(clusters []*restore.Cluster) error
 }
 
 // isNewerThanData reports whether a point in the log of a cluster is after the data.
-func isNewerThanData(c *restore.Cluster, p restore.Point, o cluster.Outline) bool {
+func isNewerThanData(c *restore.Cluster, p restore.Point, o reseed.Outline) bool {
 	if c.ID == o.ClusterID {
 		return p.Index > o.Index
 	}
 	return p.Time.Std().After(o.Time)
 }
 
-func (r *RestoreChecker) refuseBackupOlderThanArchive(o cluster.Outline, clusters []*restore.Cluster) error {
+func (r *RestoreChecker) refuseBackupOlderThanArchive(o reseed.Outline, clusters []*restore.Cluster) error {
 	ctx, cancel := context.WithTimeout(r.Context, timeouts.Of(archiveScanTimeout))
 	defer cancel()
 	for _, c := range clusters {
@@ -134,7 +134,7 @@ func (r *RestoreChecker) refuseBackupOlderThanArchive(o cluster.Outline, cluster
 // which follows every backup.
 func mayHaveDecidedUpTo(ctx context.Context, c *restore.Cluster, after uint64, reach restore.Point) (decided bool) {
 	gaps, err := c.ReadAfter(ctx, restore.Point{Index: after}, nil, func(index uint64, e *fsm.Entry) error {
-		decided = index <= reach.Index && cluster.IsDecision(e)
+		decided = index <= reach.Index && reseed.IsDecision(e)
 		if decided || index >= reach.Index {
 			return restore.ErrEnoughRead
 		}
@@ -144,11 +144,11 @@ func mayHaveDecidedUpTo(ctx context.Context, c *restore.Cluster, after uint64, r
 }
 
 // WarnOfNewerArchive warns if the node's archive goes further than the data.
-func (r *RestoreChecker) WarnOfNewerArchive(o cluster.Outline) {
+func (r *RestoreChecker) WarnOfNewerArchive(o reseed.Outline) {
 	r.warnOfNewerClusters(o, r.scanOwnArchive())
 }
 
-func (r *RestoreChecker) warnOfNewerClusters(o cluster.Outline, clusters []*restore.Cluster) {
+func (r *RestoreChecker) warnOfNewerClusters(o reseed.Outline, clusters []*restore.Cluster) {
 	for _, c := range clusters {
 		if isNewerThanData(c, c.End, o) {
 			r.Warn(fmt.Sprintf("the archive is newer than this data: it has cluster %s up to %v%s",
@@ -158,7 +158,7 @@ func (r *RestoreChecker) warnOfNewerClusters(o cluster.Outline, clusters []*rest
 	}
 }
 
-// LaterChanges implements cluster.LaterChangeFinder. It reads the archive that has most of the log of m.
+// LaterChanges implements reseed.LaterChangeFinder. It reads the archive that has most of the log of m.
 func (r *RestoreChecker) LaterChanges(m *fsm.Machine) (*fsm.LaterChanges, error) {
 	var from *restore.Cluster
 	for _, c := range slices.Concat(r.SourceClusters, r.ownClusters) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/archive"
@@ -40,7 +40,7 @@ func (a archiveOfOneNode) addEntry(index uint64, op fsmpb.Op) {
 }
 
 // approve returns the warnings and the refusal for some data.
-func (a archiveOfOneNode) approve(t *testing.T, r RestoreChecker, o cluster.Outline) (said string) {
+func (a archiveOfOneNode) approve(t *testing.T, r RestoreChecker, o reseed.Outline) (said string) {
 	r.Context, r.Clock, r.Config.archive = t.Context(), time.Now(), &archive.Settings{Target: a}
 	r.Warn = func(s string) { said += s }
 	if err, refused := r.Approve(o).(*ConfigError); refused {
@@ -53,11 +53,11 @@ func TestBackupIsRefusedOnlyIfTheArchiveCanRestoreLaterDecisions(t *testing.T) {
 	t.Parallel()
 	type entries = map[uint64]fsmpb.Op
 	const tick, commit = fsmpb.Op_OP_TICK, fsmpb.Op_OP_COMMIT
-	backup, other := cluster.Outline{ClusterID: "c0ffee", Index: 7}, cluster.Outline{ClusterID: "beef", Index: 70}
+	backup, other := reseed.Outline{ClusterID: "c0ffee", Index: 7}, reseed.Outline{ClusterID: "beef", Index: 70}
 	for name, c := range map[string]struct {
 		later   entries
 		checker RestoreChecker
-		data    cluster.Outline
+		data    reseed.Outline
 		want    []string
 	}{
 		"a later key":           {entries{8: tick, 9: commit}, RestoreChecker{}, backup, []string{"refused", "up to index 9", "--ignore-newer-archive"}},
@@ -68,7 +68,7 @@ func TestBackupIsRefusedOnlyIfTheArchiveCanRestoreLaterDecisions(t *testing.T) {
 		"another flag":          {entries{8: commit}, RestoreChecker{IgnoreRunning: true}, backup, []string{"refused"}},
 		"a later cluster":       {nil, RestoreChecker{}, other, []string{"refused", "--cluster-id c0ffee"}},
 		"a drill":               {nil, RestoreChecker{Copies: []string{"c0ffee"}}, other, []string{"approved"}},
-		"older than every base": {nil, RestoreChecker{}, cluster.Outline{ClusterID: "c0ffee", Index: 3}, []string{"refused"}},
+		"older than every base": {nil, RestoreChecker{}, reseed.Outline{ClusterID: "c0ffee", Index: 3}, []string{"refused"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := newArchiveOfOneNode()
@@ -101,7 +101,7 @@ func TestRestoreIsRefusedWhileTheArchiveGrows(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			a := newArchiveOfOneNode()
 			defer time.AfterFunc(2*time.Second, func() { a.addEntry(8, fsmpb.Op_OP_COMMIT) }).Stop()
-			if got := a.approve(t, c.checker, cluster.Outline{ClusterID: "c0ffee", Index: 7, FromDisk: c.fromDisk}); !strings.Contains(got, c.want) {
+			if got := a.approve(t, c.checker, reseed.Outline{ClusterID: "c0ffee", Index: 7, FromDisk: c.fromDisk}); !strings.Contains(got, c.want) {
 				t.Errorf("%s: got %q, want %q in it", name, got, c.want)
 			}
 		})

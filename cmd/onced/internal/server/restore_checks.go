@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive/restore"
@@ -18,7 +19,7 @@ import (
 	"github.com/onced/onced/internal/netaddr"
 )
 
-// RestoreChecker is the cluster.Approver of onced backup restore and onced recover. It checks the clock,
+// RestoreChecker is the reseed.Approver of onced backup restore and onced recover. It checks the clock,
 // whether nodes of the old cluster still run, and whether newer data exists. Its refusals are
 // *ConfigError.
 type RestoreChecker struct {
@@ -39,7 +40,7 @@ type RestoreChecker struct {
 	Family         history.Clusters   // of that archive
 	Copies         []string           // clusters whose decisions were not real
 
-	Outline cluster.Outline // the last one that Approve saw
+	Outline reseed.Outline // the last one that Approve saw
 	// Later is what the archive has after the data, or nil. It lacks nothing up to LaterKnownUpTo.
 	Later          *fsm.LaterChanges
 	LaterKnownUpTo restore.Point
@@ -48,10 +49,10 @@ type RestoreChecker struct {
 	growing     []string           // the clusters that refuseIfArchiveGrows has warned of
 }
 
-// Approve implements cluster.Approver.
-func (r *RestoreChecker) Approve(o cluster.Outline) error {
+// Approve implements reseed.Approver.
+func (r *RestoreChecker) Approve(o reseed.Outline) error {
 	r.Outline = o
-	clockIsBehind := r.Clock.Add(cluster.ClockSlack).Before(o.Time)
+	clockIsBehind := r.Clock.Add(history.ClockSlack).Before(o.Time)
 	if ahead := o.Continues.Sub(r.Clock); ahead > 24*time.Hour && !clockIsBehind && !r.FarAhead {
 		return &ConfigError{
 			fmt.Sprintf("--not-before %s is %.1f days ahead of this machine's clock, and log time never goes back. "+
@@ -85,7 +86,7 @@ func (r *RestoreChecker) WarnOfNewerBackup(clusterID string, index uint64, at ti
 	}
 }
 
-func (r *RestoreChecker) warnOfNewerData(o cluster.Outline) {
+func (r *RestoreChecker) warnOfNewerData(o reseed.Outline) {
 	c := &r.Config
 	r.WarnOfNewerBackup(o.ClusterID, o.Index, o.Time)
 	if dir, _ := c.findDataInOverriddenDirs(r.Context); dir != "" {
@@ -96,7 +97,7 @@ func (r *RestoreChecker) warnOfNewerData(o cluster.Outline) {
 
 // refuseIfClusterStillRuns refuses to make a cluster at the addresses of one that still runs. At
 // other addresses it only warns, so that a restore can be practised.
-func (r *RestoreChecker) refuseIfClusterStillRuns(o cluster.Outline) error {
+func (r *RestoreChecker) refuseIfClusterStillRuns(o reseed.Outline) error {
 	c := r.Config
 	c.NodeID, c.PeerAdvertise = o.Self.ID, o.Self.Address
 	if len(c.Members) == 0 && !slices.ContainsFunc(o.Members, c.isOwnPeerAddress) {
@@ -134,7 +135,7 @@ func (r *RestoreChecker) refuseIfClusterStillRuns(o cluster.Outline) error {
 
 // refusalForRunningNodes returns an error if the running nodes are a majority of the old cluster,
 // or have already replaced it. It warns of other running nodes.
-func (r *RestoreChecker) refusalForRunningNodes(o cluster.Outline, running []cluster.Standing) *ConfigError {
+func (r *RestoreChecker) refusalForRunningNodes(o reseed.Outline, running []cluster.Standing) *ConfigError {
 	lineage := append([]string{o.ClusterID}, o.Ancestors...)
 	members := o.Members
 	var former []string

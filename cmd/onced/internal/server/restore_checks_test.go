@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 )
 
 func TestARestoreWarnsOfANewerArchive(t *testing.T) {
@@ -27,7 +28,7 @@ func TestARestoreWarnsOfANewerArchive(t *testing.T) {
 	} {
 		var warned string
 		c.checker.Context, c.checker.Clock, c.checker.Warn = t.Context(), now, func(s string) { warned += s }
-		err := c.checker.Approve(cluster.Outline{ClusterID: c.cluster, Index: 7, Time: now})
+		err := c.checker.Approve(reseed.Outline{ClusterID: c.cluster, Index: 7, Time: now})
 		if err != nil || !strings.Contains(warned, c.says) || c.says == "" && warned != "" {
 			t.Errorf("restore beside an archive (%s): warning %q, error %v; want the warning %q and no error",
 				what, warned, err, c.says)
@@ -51,7 +52,7 @@ func TestRestoreRefusesOrWarnsIfOldNodesStillRun(t *testing.T) {
 		self := cluster.Member{ID: "n1", Address: c.address} // never dialled
 		var warned string
 		l := RestoreChecker{Context: t.Context(), Clock: time.Now(), IgnoreRunning: c.ignore, Warn: func(s string) { warned += s }}
-		err := l.Approve(cluster.Outline{Self: self, ClusterID: c.cluster, Members: []cluster.Member{self, n2.Members[0]}})
+		err := l.Approve(reseed.Outline{Self: self, ClusterID: c.cluster, Members: []cluster.Member{self, n2.Members[0]}})
 		if got := fmt.Sprint(warned, "; refused: ", err); !strings.Contains(got, c.says) {
 			t.Errorf("restore while a node runs (%s): got %q, want %q in it", what, got, c.says)
 		}

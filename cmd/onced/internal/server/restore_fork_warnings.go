@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/restore"
@@ -18,8 +18,8 @@ import (
 // is unreachable.
 const familyReadTimeout = 3 * time.Second
 
-// Forked implements cluster.ForkFinder. It warns of each related cluster whose decisions the data lacks.
-func (r *RestoreChecker) Forked(o cluster.Outline) (earliest time.Time) {
+// Forked implements reseed.ForkFinder. It warns of each related cluster whose decisions the data lacks.
+func (r *RestoreChecker) Forked(o reseed.Outline) (earliest time.Time) {
 	family := r.Family
 	if r.FromArchive == "" {
 		family = r.readArchivedClusterFamily(o)
@@ -49,7 +49,7 @@ func (r *RestoreChecker) Forked(o cluster.Outline) (earliest time.Time) {
 
 // readArchivedClusterFamily returns the clusters in the node's archive, for data that comes from a
 // backup or a disk.
-func (r *RestoreChecker) readArchivedClusterFamily(o cluster.Outline) history.Clusters {
+func (r *RestoreChecker) readArchivedClusterFamily(o reseed.Outline) history.Clusters {
 	if r.Config.archive == nil {
 		return nil
 	}

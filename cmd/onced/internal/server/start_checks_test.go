@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/archive"
@@ -154,7 +155,7 @@ func TestStartIsRefusedIfAPeerWasRestoredSeparately(t *testing.T) {
 	restore := func(self cluster.Member) string {
 		var b bytes.Buffer
 		_, _ = m.View().WriteTo(&b)
-		r := cluster.Reseed{DataDir: t.TempDir(), Now: time.Now(), Logger: log, Rand: rand.Reader}
+		r := reseed.Seeder{DataDir: t.TempDir(), Now: time.Now(), Logger: log, Rand: rand.Reader}
 		if _, err := r.FromBackup(self, &b); err != nil {
 			t.Fatal(err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/cmd/onced/internal/cli"
 	"github.com/onced/onced/cmd/onced/internal/cli/settings"
 	"github.com/onced/onced/cmd/onced/internal/clusterdir"
@@ -58,7 +59,7 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 				}
 				warnOfDivergedSurvivor(a, survivor.DiffersAt)
 				flags.checker.WarnOfNewerBackup(survivor.ClusterID, survivor.Index, survivor.Time)
-				flags.checker.WarnOfNewerArchive(cluster.Outline{
+				flags.checker.WarnOfNewerArchive(reseed.Outline{
 					ClusterID: survivor.ClusterID,
 					Index:     survivor.Index,
 					Time:      survivor.Time,
@@ -98,7 +99,7 @@ func warnOfDivergedSurvivor(a *cli.App, index uint64) {
 	}
 }
 
-func printRecoverPreview(a *cli.App, cmd *cobra.Command, survivor cluster.Survivor) error {
+func printRecoverPreview(a *cli.App, cmd *cobra.Command, survivor reseed.Survivor) error {
 	var ids, others []string
 	for _, m := range survivor.Members {
 		ids = append(ids, m.ID)
@@ -139,8 +140,8 @@ When their disks are gone or wiped: %s --gone %s
 	return err
 }
 
-func newRestoreOrRecoverConfig(dataDir string) cluster.Reseed {
-	return cluster.Reseed{
+func newRestoreOrRecoverConfig(dataDir string) reseed.Seeder {
+	return reseed.Seeder{
 		DataDir: dataDir,
 		Now:     server.WallClock()(),
 		Version: cli.BuildVersion(),
@@ -179,8 +180,8 @@ func (f *restoreOrRecoverFlags) addFlags(cmd *cobra.Command, shown ...string) {
 		"test data only: do not hold namespaces, so keys can run again; give the id of the former cluster")
 }
 
-// loadNodeConfig returns the settings of the node, and the cluster.Reseed that creates it.
-func (f *restoreOrRecoverFlags) loadNodeConfig(a *cli.App, cmd *cobra.Command) (c server.Config, r cluster.Reseed, err error) {
+// loadNodeConfig returns the settings of the node, and the reseed.Seeder that creates it.
+func (f *restoreOrRecoverFlags) loadNodeConfig(a *cli.App, cmd *cobra.Command) (c server.Config, r reseed.Seeder, err error) {
 	values, err := settings.LoadNode(a, cmd, f.config)
 	if err != nil {
 		return c, r, err
@@ -210,7 +211,7 @@ func (f *restoreOrRecoverFlags) loadNodeConfig(a *cli.App, cmd *cobra.Command) (
 
 // printStepsAfterRestore prints the steps from the new cluster of one node to a cluster like the
 // former one.
-func printStepsAfterRestore(a *cli.App, cmd *cobra.Command, flags *restoreOrRecoverFlags, made cluster.NewCluster) error {
+func printStepsAfterRestore(a *cli.App, cmd *cobra.Command, flags *restoreOrRecoverFlags, made reseed.NewCluster) error {
 	since := idem.Timestamp(made.UnknownAfter)
 	start := settings.NodeStartCommandLine(a, cmd, flags.config)
 	if cmd.Name() == "recover" && flags.config == "" { // it needs no more than the data directory
@@ -252,7 +253,7 @@ func printStepsAfterRestore(a *cli.App, cmd *cobra.Command, flags *restoreOrReco
 
 // commandsToAddFormerMembers returns the commands that add the former members again, as they were. If this
 // node has a new address, or was the only member, it takes the members from the settings instead.
-func commandsToAddFormerMembers(o cluster.Outline, configured []cluster.Member) string {
+func commandsToAddFormerMembers(o reseed.Outline, configured []cluster.Member) string {
 	if !slices.ContainsFunc(o.Members, func(m cluster.Member) bool { return m.Address == o.Self.Address }) ||
 		len(o.Members) == 1 {
 		o.Members, o.APIs = configured, nil

@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/cmd/onced/internal/cli"
 	"github.com/onced/onced/cmd/onced/internal/cli/settings"
 )
 
 func TestNodeAddCommandsListTheFormerMembers(t *testing.T) {
 	t.Parallel()
-	o := cluster.Outline{
+	o := reseed.Outline{
 		Members: []cluster.Member{{ID: "n1", Address: "a:4748"}, {ID: "n2", Address: "b:4748"}, {ID: "n3", Address: "[::1]:9001", Learner: true}},
 		APIs:    map[string]string{"n3": "https://[::1]:8443"},
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/cmd/onced/internal/cli"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -27,8 +28,8 @@ type restoreFlags struct {
 
 // restoreSource is a backup or an archive.
 type restoreSource interface {
-	restore(cluster.Reseed, cluster.Member) (cluster.NewCluster, error)
-	dryRun(cluster.Reseed, cluster.Member, cluster.RecordVisitor) error
+	restore(reseed.Seeder, cluster.Member) (reseed.NewCluster, error)
+	dryRun(reseed.Seeder, cluster.Member, reseed.RecordVisitor) error
 	// addToReport adds to the report what only this kind of source knows, and returns it as text.
 	addToReport(*cli.App, *restoreReport) string
 }
@@ -155,23 +156,23 @@ func openRestoreSource(
 // backupRestoreSource is the content of a backup file.
 type backupRestoreSource struct{ io.Reader }
 
-func (s backupRestoreSource) restore(r cluster.Reseed, self cluster.Member) (cluster.NewCluster, error) {
+func (s backupRestoreSource) restore(r reseed.Seeder, self cluster.Member) (reseed.NewCluster, error) {
 	return r.FromBackup(self, s.Reader)
 }
 
-func (s backupRestoreSource) dryRun(r cluster.Reseed, self cluster.Member, each cluster.RecordVisitor) error {
+func (s backupRestoreSource) dryRun(r reseed.Seeder, self cluster.Member, each reseed.RecordVisitor) error {
 	return r.Rehearse(self, s.Reader, each)
 }
 
 func (backupRestoreSource) addToReport(*cli.App, *restoreReport) string { return "" }
 
-func newRestoreReport(o cluster.Outline) restoreReport {
+func newRestoreReport(o reseed.Outline) restoreReport {
 	return restoreReport{FormerClusterID: o.ClusterID, NodeID: o.Self.ID, Index: o.Index, Time: idem.Timestamp(o.Time)}
 }
 
 // restoreAsNewCluster restores into the data directory, and prints the next steps.
 func restoreAsNewCluster(
-	a *cli.App, cmd *cobra.Command, r cluster.Reseed, flags *restoreFlags, self cluster.Member, from restoreSource,
+	a *cli.App, cmd *cobra.Command, r reseed.Seeder, flags *restoreFlags, self cluster.Member, from restoreSource,
 ) (restoreReport, error) {
 	made, err := from.restore(r, self)
 	if err != nil {
@@ -209,7 +210,7 @@ func chooseNewestBackup(a *cli.App, arg string) (string, error) {
 
 // dryRunRestore prints what a restore would do.
 func dryRunRestore(
-	a *cli.App, r cluster.Reseed, flags *restoreOrRecoverFlags, self cluster.Member, from restoreSource,
+	a *cli.App, r reseed.Seeder, flags *restoreOrRecoverFlags, self cluster.Member, from restoreSource,
 ) (restoreReport, error) {
 	const samples = 3
 	var info backup.Info

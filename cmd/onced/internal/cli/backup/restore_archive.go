@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/reseed"
 	"github.com/onced/onced/cmd/onced/internal/cli"
 	"github.com/onced/onced/internal/archive/restore"
 )
@@ -59,12 +60,12 @@ func openArchiveSource(ctx context.Context, a *cli.App, arg string, flags *resto
 	return &archiveRestoreSource{ctx: ctx, job: job}, nil
 }
 
-func (s *archiveRestoreSource) restore(r cluster.Reseed, self cluster.Member) (made cluster.NewCluster, err error) {
+func (s *archiveRestoreSource) restore(r reseed.Seeder, self cluster.Member) (made reseed.NewCluster, err error) {
 	made, s.result, err = r.FromArchive(s.ctx, self, s.job)
 	return made, err
 }
 
-func (s *archiveRestoreSource) dryRun(r cluster.Reseed, self cluster.Member, each cluster.RecordVisitor) (err error) {
+func (s *archiveRestoreSource) dryRun(r reseed.Seeder, self cluster.Member, each reseed.RecordVisitor) (err error) {
 	s.result, err = r.RehearseArchive(s.ctx, self, s.job, each)
 	return err
 }

@@ -1,4 +1,4 @@
-package cluster
+package reseed
 
 import (
 	"cmp"
@@ -21,13 +21,13 @@ import (
 	"github.com/onced/onced/internal/history"
 )
 
-// Reseed makes a new cluster of one node, from a backup, from an archive, or from a disk
+// Seeder makes a new cluster of one node, from a backup, from an archive, or from a disk
 // that is left of a lost majority. No node may run on the data meanwhile. After an error
 // the data is unchanged.
 //
 // raft.Restore is not used: a leader that is cut off at that moment never recovers,
 // yet reports that it is ready.
-type Reseed struct {
+type Seeder struct {
 	DataDir string
 	// Now is a time that the former cluster has not passed. Keys that may have been
 	// decided up to then are not granted again.
@@ -48,7 +48,7 @@ type Reseed struct {
 	OldTokens bool
 }
 
-// NewCluster describes the result of a Reseed.
+// NewCluster describes what a Seeder has made.
 type NewCluster struct {
 	ID     string
 	Former string // the id of the former cluster
@@ -81,7 +81,7 @@ type Survivor struct {
 
 // FromBackup makes a cluster of self. The data directory must be empty or missing, or
 // that of a node that has never started.
-func (r Reseed) FromBackup(self identity.Member, backup io.Reader) (made NewCluster, err error) {
+func (r Seeder) FromBackup(self identity.Member, backup io.Reader) (made NewCluster, err error) {
 	err = r.populateDataDir(func(draft string) (err error) {
 		made, err = r.createClusterData(draft, Outline{Self: self}, func(s *storage.Store) (m *fsm.Machine, err error) {
 			err = s.States.Install(backup, func(restored *fsm.Machine) { m = restored })
@@ -93,7 +93,7 @@ func (r Reseed) FromBackup(self identity.Member, backup io.Reader) (made NewClus
 }
 
 // populateDataDir is storage.Fill, also for the directory of a node that has never started.
-func (r Reseed) populateDataDir(build func(draft string) error) error {
+func (r Seeder) populateDataDir(build func(draft string) error) error {
 	dir := r.DataDir
 	if !identity.HasNeverStarted(dir) {
 		return storage.Fill(dir, build)
@@ -107,7 +107,7 @@ func (r Reseed) populateDataDir(build func(draft string) error) error {
 }
 
 // Survivor describes the data on the disk, and changes nothing.
-func (r Reseed) Survivor() (left Survivor, err error) {
+func (r Seeder) Survivor() (left Survivor, err error) {
 	err = identity.WithDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Draft(r.DataDir, func(draft string) (err error) {
 			left, err = r.copyDataAndApplyLog(draft, func(*fsm.Machine) error { return nil })
@@ -118,7 +118,7 @@ func (r Reseed) Survivor() (left Survivor, err error) {
 }
 
 // Backup writes a backup of the data on the disk, and changes nothing.
-func (r Reseed) Backup(to io.Writer) error {
+func (r Seeder) Backup(to io.Writer) error {
 	return identity.WithDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Draft(r.DataDir, func(draft string) error {
 			_, err := r.copyDataAndApplyLog(draft, func(m *fsm.Machine) error {
@@ -134,7 +134,7 @@ func (r Reseed) Backup(to io.Writer) error {
 
 // FromSurvivor makes a cluster of the node that owns the data. gone must have the
 // ids of all other members, which must never run again.
-func (r Reseed) FromSurvivor(gone []string) (made NewCluster, err error) {
+func (r Seeder) FromSurvivor(gone []string) (made NewCluster, err error) {
 	err = identity.WithDataDirLock(r.DataDir, r.Version, func() error {
 		return storage.Replace(r.DataDir, func(draft string) error {
 			left, err := r.copyDataAndApplyLog(draft, func(*fsm.Machine) error { return nil })
@@ -187,7 +187,7 @@ func (s Survivor) checkGoneListsAllOthers(gone []string) (self identity.Member, 
 // copyDataAndApplyLog copies the data and applies the rest of the log, committed or not: the nodes that
 // know which entries were committed are gone. Afterwards it calls the function then with the state
 // machine.
-func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error) (survivor Survivor, err error) {
+func (r Seeder) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error) (survivor Survivor, err error) {
 	id, err := identity.ReadFile(filepath.Join(r.DataDir, identity.FileName))
 	if refusal := storage.RefuseIfForbidden(err); refusal != nil {
 		return survivor, refusal
@@ -287,7 +287,7 @@ func IsDecision(e *fsm.Entry) bool {
 
 // createClusterData creates the data of a new cluster of o.Self in draft, with the state that load
 // returns.
-func (r Reseed) createClusterData(
+func (r Seeder) createClusterData(
 	draft string, o Outline, load func(*storage.Store) (*fsm.Machine, error),
 ) (made NewCluster, err error) {
 	self, began := o.Self, time.Now()
@@ -349,7 +349,7 @@ func (r Reseed) createClusterData(
 }
 
 // checkStateCanSeedCluster returns an error if a new cluster must not start with m.
-func (r Reseed) checkStateCanSeedCluster(m *fsm.Machine) error {
+func (r Seeder) checkStateCanSeedCluster(m *fsm.Machine) error {
 	switch {
 	case m.Level() > fsm.Level:
 		return storage.Refusef("the data is at feature level %d, and onced %s knows only %d: use a later version",
@@ -362,7 +362,7 @@ func (r Reseed) checkStateCanSeedCluster(m *fsm.Machine) error {
 }
 
 // checkClockNotBehindData returns an error if the former cluster has passed r.Now: its log time has reached at.
-func (r Reseed) checkClockNotBehindData(at time.Time) error {
+func (r Seeder) checkClockNotBehindData(at time.Time) error {
 	if r.Now.Add(history.ClockSlack).Before(at) {
 		return storage.Refusef("the clock of this machine says %s, and the data is of %s: "+
 			"set the clock first, "+
@@ -375,7 +375,7 @@ func (r Reseed) checkClockNotBehindData(at time.Time) error {
 
 // withOfflineStore runs f on a data directory that no node uses. Damage that is found in the
 // background also ends it.
-func (r Reseed) withOfflineStore(dir string, f func(*storage.Store) error) error {
+func (r Seeder) withOfflineStore(dir string, f func(*storage.Store) error) error {
 	damage := make(chan error, 1)
 	done := make(chan error, 1)
 	go func() {
@@ -406,6 +406,3 @@ func (r Reseed) withOfflineStore(dir string, f func(*storage.Store) error) error
 		return err
 	}
 }
-
-// ClockSlack is the difference between clocks that is tolerated.
-const ClockSlack = history.ClockSlack

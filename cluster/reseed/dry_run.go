@@ -1,4 +1,4 @@
-package cluster
+package reseed
 
 import (
 	"errors"
@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/encryption"
 )
 
-// Outline describes what a Reseed is about to do.
+// Outline describes what a Seeder is about to do.
 type Outline struct {
 	Self     identity.Member
 	FromDisk bool // a recovery, and no restore
@@ -39,16 +39,16 @@ type Outline struct {
 	later  *fsm.LaterChanges // see LaterChangeFinder
 }
 
-// Approver can refuse a Reseed before anything is changed.
+// Approver can refuse a restore or a recovery before anything is changed.
 type Approver interface{ Approve(Outline) error }
 
-// ForkFinder knows the relatives of the data that a Reseed starts from.
+// ForkFinder knows the relatives of the data that a Seeder starts from.
 type ForkFinder interface {
 	// Forked returns the time from which other clusters have decided what the data lacks, or zero.
 	Forked(Outline) time.Time
 }
 
-// LaterChangeFinder knows the log after the data that a Reseed starts from.
+// LaterChangeFinder knows the log after the data that a Seeder starts from.
 type LaterChangeFinder interface {
 	// LaterChanges returns what that log has changed since m, or nil if no later entry is known.
 	LaterChanges(m *fsm.Machine) (*fsm.LaterChanges, error)
@@ -56,7 +56,7 @@ type LaterChangeFinder interface {
 
 // checkStateAndApproveRestore returns an error if a new cluster must not start with m. It adds to o what m
 // knows.
-func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) (err error) {
+func (r Seeder) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) (err error) {
 	if err := r.checkStateCanSeedCluster(m); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) (err err
 type RecordVisitor = func(m *fsm.Machine, record *fsm.Record, ended bool)
 
 // Rehearse makes the checks of FromBackup, and writes nothing.
-func (r Reseed) Rehearse(self identity.Member, backup io.Reader, each RecordVisitor) error {
+func (r Seeder) Rehearse(self identity.Member, backup io.Reader, each RecordVisitor) error {
 	if err := storage.HoldsNothing(r.DataDir); err != nil && !identity.HasNeverStarted(r.DataDir) {
 		return err
 	}
@@ -123,7 +123,7 @@ func (r Reseed) Rehearse(self identity.Member, backup io.Reader, each RecordVisi
 
 // expiresBeforeNewCluster reports whether the retention of a record of m ends before the new cluster
 // begins, which then removes it.
-func (r Reseed) expiresBeforeNewCluster(m *fsm.Machine, record *fsm.Record) bool {
+func (r Seeder) expiresBeforeNewCluster(m *fsm.Machine, record *fsm.Record) bool {
 	ns, ok := m.Namespace(record.Namespace)
 	if !ok || ns.Keeps(record) {
 		return false

@@ -1,4 +1,4 @@
-package cluster
+package reseed
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 // FromArchive is FromBackup for the state that job reads from an archive. The log is replayed
 // before the fence: after it, log time is past the deadline of every reserve.
-func (r Reseed) FromArchive(ctx context.Context, self identity.Member, job *restore.Job) (made NewCluster, got restore.Result, err error) {
+func (r Seeder) FromArchive(ctx context.Context, self identity.Member, job *restore.Job) (made NewCluster, got restore.Result, err error) {
 	if err := r.checkClockNotBehindData(job.End.Time.Std()); err != nil { // the former cluster got that far, whatever is restored
 		return made, got, err
 	}
@@ -36,7 +36,7 @@ func (r Reseed) FromArchive(ctx context.Context, self identity.Member, job *rest
 
 // RehearseArchive is Rehearse for an archive. It builds the state in the data directory, and
 // removes it again.
-func (r Reseed) RehearseArchive(ctx context.Context, self identity.Member, job *restore.Job, each RecordVisitor) (restore.Result, error) {
+func (r Seeder) RehearseArchive(ctx context.Context, self identity.Member, job *restore.Job, each RecordVisitor) (restore.Result, error) {
 	if err := r.checkClockNotBehindData(job.End.Time.Std()); err != nil {
 		return restore.Result{}, err
 	}
@@ -54,7 +54,7 @@ func (r Reseed) RehearseArchive(ctx context.Context, self identity.Member, job *
 
 // TryArchive builds the state that job reads in the data directory, calls inspect with it, and
 // removes it again.
-func (r Reseed) TryArchive(
+func (r Seeder) TryArchive(
 	ctx context.Context, job *restore.Job, inspect func(*fsm.Machine) error,
 ) (got restore.Result, err error) {
 	discard := errors.New("the state is not kept")
