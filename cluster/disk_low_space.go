@@ -103,7 +103,9 @@ func isForgetStep(c *fsm.Command) bool { return c.GetOp() == fsmpb.Op_OP_FORGET 
 // appendBatchRefusingNewClaims is appendBatch while the disks of the nodes in short are nearly full.
 // All earlier entries are applied (entryGoesAlone), so the state says which commands would add records.
 // Once the disks are full, it refuses every command that a full disk would not store.
-func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, batch []*proposal.Proposal, short string) proposal.Pending {
+func (n *Node) appendBatchRefusingNewClaims(
+	ctx context.Context, term uint64, batch []*proposal.Proposal, short string,
+) proposal.Pending {
 	cmds := proposal.CommandsOfBatch(batch)
 	d := &fsm.Decision{Results: make([]fsm.Result, len(cmds))}
 	e := &fsm.Entry{LeaseTerm: term}

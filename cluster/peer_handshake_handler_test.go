@@ -315,7 +315,7 @@ func TestANodeThatWaitsForItsWitnessAcceptsCallsButNoRaft(t *testing.T) {
 		cfg, id := nodes[1].cfg, nodes[1].id
 		cfg.WitnessFile = filepath.Join(t.TempDir(), "link")
 		failOnAnyError(t, os.Symlink("link", cfg.WitnessFile)) // to itself, so every read fails
-		checker := rollback.New(cfg.rollbackConfig(), rollbackCheckerNodeAdapter{&Node{}}, id, nil, cfg.Logger)
+		checker := rollback.New(cfg.rollbackConfig(), nodeAsRollbackHost{&Node{}}, id, nil, cfg.Logger)
 		failOnAnyError(t, checker.CheckStoredEvidence(t.Context()))
 		waiter := &handshakeHandler{cfg: cfg, id: id, rollback: checker}
 		hello := nodes[0].handshakes.Hello(nodes[1].addr())

@@ -238,7 +238,9 @@ func (n *Node) fillOmittedResponsesLocally(ctx context.Context, o proposal.Outco
 			n.fsm.Read(func(m *fsm.Machine) { r.Record, whole = m.WithResponse(r.Record) })
 		}
 		if !whole {
-			return proposal.Outcome{Fate: proposal.Indeterminate, Err: errors.New("the leader's response was too large to send in full")}
+			return proposal.Outcome{
+				Fate: proposal.Indeterminate, Err: errors.New("the leader's response was too large to send in full"),
+			}
 		}
 	}
 	return o

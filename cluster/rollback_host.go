@@ -8,21 +8,21 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// rollbackCheckerNodeAdapter implements rollback.Host.
-type rollbackCheckerNodeAdapter struct{ *Node }
+// nodeAsRollbackHost implements rollback.Host.
+type nodeAsRollbackHost struct{ *Node }
 
-func (n rollbackCheckerNodeAdapter) StartTask(f func(context.Context)) { n.startTask(f) }
-func (n rollbackCheckerNodeAdapter) IsHalted() bool                    { return n.isHalted() }
-func (n rollbackCheckerNodeAdapter) HaltWith(why *HaltError)           { n.fsm.HaltOnce(why) }
-func (n rollbackCheckerNodeAdapter) RaftStarted() bool                 { return n.raft.Load() != nil }
-func (n rollbackCheckerNodeAdapter) IsCaughtUpWithLeader() bool {
+func (n nodeAsRollbackHost) StartTask(f func(context.Context)) { n.startTask(f) }
+func (n nodeAsRollbackHost) IsHalted() bool                    { return n.isHalted() }
+func (n nodeAsRollbackHost) HaltWith(why *HaltError)           { n.fsm.HaltOnce(why) }
+func (n nodeAsRollbackHost) RaftStarted() bool                 { return n.raft.Load() != nil }
+func (n nodeAsRollbackHost) IsCaughtUpWithLeader() bool {
 	return n.Leader() != "" && n.caughtUp.Load()
 }
-func (n rollbackCheckerNodeAdapter) AppliedIndex() uint64 { return n.fsm.Index() }
-func (n rollbackCheckerNodeAdapter) LogTime() (fsm.Time, bool) {
+func (n nodeAsRollbackHost) AppliedIndex() uint64 { return n.fsm.Index() }
+func (n nodeAsRollbackHost) LogTime() (fsm.Time, bool) {
 	return n.clock.EstimateIfAnchored(n.fsm.Moment().Time)
 }
-func (n rollbackCheckerNodeAdapter) Network() *transport.Network { return n.net }
+func (n nodeAsRollbackHost) Network() *transport.Network { return n.net }
 
 // rollbackConfig returns the settings of the check for old data.
 func (c Config) rollbackConfig() rollback.Config {

@@ -67,7 +67,9 @@ func (r Seeder) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) (err err
 	for _, n := range m.Nodes() {
 		o.APIs[n.Node.Id] = n.Node.HttpAddress
 		if !o.FromDisk && n.Wish != fsmpb.NodeWish_NODE_WISH_OUT && n.Node.PeerAddress != "" {
-			o.Members = append(o.Members, identity.Member{ID: n.Node.Id, Address: n.Node.PeerAddress, Learner: n.Wish == fsmpb.NodeWish_NODE_WISH_LEARNER})
+			o.Members = append(o.Members, identity.Member{
+				ID: n.Node.Id, Address: n.Node.PeerAddress, Learner: n.Wish == fsmpb.NodeWish_NODE_WISH_LEARNER,
+			})
 		}
 	}
 

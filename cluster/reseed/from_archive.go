@@ -17,7 +17,9 @@ import (
 
 // FromArchive is FromBackup for the state that job reads from an archive. The log is replayed
 // before the fence: after it, log time is past the deadline of every reserve.
-func (r Seeder) FromArchive(ctx context.Context, self identity.Member, job *restore.Job) (made NewCluster, got restore.Result, err error) {
+func (r Seeder) FromArchive(
+	ctx context.Context, self identity.Member, job *restore.Job,
+) (made NewCluster, got restore.Result, err error) {
 	if err := r.checkClockNotBehindData(job.End.Time.Std()); err != nil { // the former cluster got that far, whatever is restored
 		return made, got, err
 	}
@@ -36,7 +38,9 @@ func (r Seeder) FromArchive(ctx context.Context, self identity.Member, job *rest
 
 // RehearseArchive is Rehearse for an archive. It builds the state in the data directory, and
 // removes it again.
-func (r Seeder) RehearseArchive(ctx context.Context, self identity.Member, job *restore.Job, each RecordVisitor) (restore.Result, error) {
+func (r Seeder) RehearseArchive(
+	ctx context.Context, self identity.Member, job *restore.Job, each RecordVisitor,
+) (restore.Result, error) {
 	if err := r.checkClockNotBehindData(job.End.Time.Std()); err != nil {
 		return restore.Result{}, err
 	}

@@ -293,7 +293,8 @@ func (r Seeder) createClusterData(
 	self, began := o.Self, time.Now()
 	made = NewCluster{ID: identity.RandomHex(r.Rand, 16), NodeID: self.ID}
 	id := identity.Identity{
-		ClusterID: made.ID, NodeID: self.ID, Instance: identity.RandomHex(r.Rand, 16), Initialised: true, Members: []identity.Member{self},
+		ClusterID: made.ID, NodeID: self.ID, Instance: identity.RandomHex(r.Rand, 16),
+		Initialised: true, Members: []identity.Member{self},
 	}
 	id.Instances, id.Restored = map[string]string{id.NodeID: id.Instance}, !o.FromDisk
 

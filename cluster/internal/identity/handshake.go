@@ -25,6 +25,7 @@ func NewHello(self Identity, addr, version string) *peerpb.Hello {
 	}
 }
 
+// MemberIDAtAddress returns the id of the member at addr, or "".
 func (id Identity) MemberIDAtAddress(addr string) string {
 	for _, m := range id.Members {
 		if m.Address == addr {
@@ -47,6 +48,7 @@ func newRefusal(format string, args ...any) *Refusal {
 	return &Refusal{Message: fmt.Sprintf(format, args...)}
 }
 
+// NewFatalRefusal returns a refusal for which waiting will not help.
 func NewFatalRefusal(format string, args ...any) *Refusal {
 	return &Refusal{Message: fmt.Sprintf(format, args...), Fatal: true}
 }

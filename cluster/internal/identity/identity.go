@@ -23,6 +23,7 @@ import (
 	"github.com/onced/onced/internal/history"
 )
 
+// FileName is the name of the identity in the data directory.
 const FileName = "identity.json"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -101,6 +102,7 @@ func (id Identity) witnessedIndex(node, instance string) uint64 {
 	return id.Witness.HighestIndexOfNode(node, instance)
 }
 
+// Clone returns a copy whose members and maps may be changed.
 func (id Identity) Clone() Identity {
 	id.Members = slices.Clone(id.Members)
 	id.Instances = maps.Clone(id.Instances)
@@ -112,6 +114,7 @@ func (id Identity) Clone() Identity {
 	return id
 }
 
+// IsMember reports whether Members has that node.
 func (id Identity) IsMember(nodeID string) bool {
 	return slices.ContainsFunc(id.Members, func(m Member) bool { return m.ID == nodeID })
 }
@@ -141,6 +144,7 @@ func (id *Identity) UpdatePeerDisksFromLog(nodes []*fsmpb.NodeState) {
 	}
 }
 
+// WithMapEntry sets an entry of one of the maps in an Identity, which may be nil, and returns the map.
 func WithMapEntry[V any](m map[string]V, key string, value V) map[string]V {
 	if m == nil {
 		m = map[string]V{}
@@ -290,6 +294,7 @@ func (s *Store) Update(f func(*Identity)) error {
 	return nil
 }
 
+// ReadFile reads an identity, and returns an error if it is damaged.
 func ReadFile(path string) (Identity, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {

@@ -16,8 +16,10 @@ type Member struct {
 	Learner bool   `json:"learner,omitzero"` // it has all data and no vote
 }
 
+// NodeIDPattern matches the valid ids of nodes.
 var NodeIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
+// MembersToProto converts members for a message.
 func MembersToProto(ms []Member) []*peerpb.Member {
 	out := make([]*peerpb.Member, len(ms))
 	for i, m := range ms {
@@ -26,6 +28,7 @@ func MembersToProto(ms []Member) []*peerpb.Member {
 	return out
 }
 
+// MembersFromProto converts the members in a message.
 func MembersFromProto(ms []*peerpb.Member) []Member {
 	out := make([]Member, len(ms))
 	for i, m := range ms {
@@ -34,6 +37,7 @@ func MembersFromProto(ms []*peerpb.Member) []Member {
 	return out
 }
 
+// FormatMembers lists members for people.
 func FormatMembers(ms []Member) string {
 	s := make([]string, len(ms))
 	for i, m := range ms {

@@ -26,6 +26,7 @@ const (
 // into a message to the leader, and each record that it makes into a frame of a backup.
 const MaxBytes = transport.MaxFrame - 1<<20
 
+// ErrTooLarge rejects a proposal of more than MaxBytes.
 var ErrTooLarge = errors.New("after redaction the call has more than 7 MiB: send fewer items at a time")
 
 // Proposal is a list of commands that one caller wants decided in order, in one
