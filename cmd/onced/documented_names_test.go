@@ -28,7 +28,10 @@ func TestMessagesNameRealCommands(t *testing.T) {
 	named := regexp.MustCompile(`(?:: |"|, |and )onced ((?:[a-z]+ ?)+)`)
 	seen := 0
 
-	for _, dir := range []string{"../../cluster", "../../cluster/storage", "../../fsm", "../../httpapi", ".", "internal/cli", "internal/cli/*", "internal/server"} {
+	for _, dir := range []string{
+		"../../cluster", "../../cluster/internal/*", "../../cluster/reseed", "../../cluster/storage", "../../fsm", "../../httpapi",
+		".", "internal/cli", "internal/cli/*", "internal/server",
+	} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil {
 			t.Fatal(err)
