@@ -4,7 +4,7 @@
 GO ?= go
 
 # With the toolchain and the flags of the gate, so that both share what they compile.
-AS_GATE := . scripts/go-env.sh &&
+AS_GATE := . scripts/build/go-env.sh &&
 
 # How long each fuzz target runs.
 FUZZTIME ?= 20s
@@ -28,7 +28,7 @@ build: ## bin/onced, and bin/onced-chaos, which tests it
 	$(AS_GATE) $(GO) build -o bin/ ./cmd/onced ./cmd/onced-chaos
 
 release: ## archives for four platforms and the clients' packages, in bin/release
-	scripts/release.sh $(VERSION)
+	scripts/build/release.sh $(VERSION)
 
 quick: ## the packages' tests without the slow ones; make lint has vet
 	$(AS_GATE) $(GO) test -short ./...
@@ -48,18 +48,18 @@ stress: ## PACKAGES, or their TESTS, repeated under load, at least RUNS times an
 	@$(AS_GATE) $(GO) build -o bin/ ./tools/stress && exec bin/stress -run "$$STRESS_TESTS" -runs=$(RUNS) -stops=$(STOPS) $(PACKAGES)
 
 lint:
-	$(AS_GATE) scripts/lint-go.sh vet
+	$(AS_GATE) scripts/check/lint-go.sh vet
 	@$(AS_GATE) bad=$$($(GO) tool gofumpt -l .) && test -z "$$bad" || { echo "not formatted, run: go tool gofumpt -w ."; echo "$$bad"; exit 1; }
-	$(AS_GATE) scripts/lint-go.sh staticcheck
+	$(AS_GATE) scripts/check/lint-go.sh staticcheck
 
 smoke: ## three processes, the leader killed under load, a rolling restart
-	$(AS_GATE) scripts/named-tests.sh 'TestKillingTheLeaderLosesNoCommit TestRollingRestartFailsNoRequest' -C test ./e2e -count=1
+	$(AS_GATE) scripts/check/named-tests.sh 'TestKillingTheLeaderLosesNoCommit TestRollingRestartFailsNoRequest' -C test ./e2e -count=1
 
 mutants: ## each safeguard taken out, and the test that notices
-	scripts/mutants.sh
+	scripts/check/mutants.sh
 
 fuzz: ## every fuzz target for FUZZTIME
-	scripts/fuzz.sh $(FUZZTIME)
+	scripts/check/fuzz.sh $(FUZZTIME)
 
 bench: bin/bench.txt ## every hot step once more, with its allocations, into bin/bench.txt
 

@@ -25,13 +25,13 @@ GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
 export GOTOOLCHAIN CGO_ENABLED=0 PATH=$tools/bin:$PATH:/usr/sbin
 if [ "${1:-}" = --chart ]; then
 	go test -C deploy -count 1 ./...
-	exec scripts/named-tests.sh "$(sed -n 's/^func \(Test\w*\).*/\1/p' test/system/kubernetes/chart_test.go)" -C test/system -count 1 ./kubernetes
+	exec scripts/check/named-tests.sh "$(sed -n 's/^func \(Test\w*\).*/\1/p' test/system/kubernetes/chart_test.go)" -C test/system -count 1 ./kubernetes
 fi
 # The tests have no network, and their steps have time limits, so what they build is compiled here first.
 if [ "${ONCED_LONG:-}" = 1 ]; then
-	scripts/released.sh newest >/dev/null
-	command -v prometheus >/dev/null || PATH=$PATH:$(scripts/packages.sh unpack prometheus)/usr/bin
-	PATH=$PATH:$(dirname "$(scripts/seaweedfs.sh)")
+	scripts/install/released.sh newest >/dev/null
+	command -v prometheus >/dev/null || PATH=$PATH:$(scripts/install/packages.sh unpack prometheus)/usr/bin
+	PATH=$PATH:$(dirname "$(scripts/install/seaweedfs.sh)")
 else
 	ARCHS=$(go env GOARCH)
 	export ARCHS

@@ -5,7 +5,7 @@
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-commit=$(scripts/code-commit.sh)
+commit=$(scripts/build/code-commit.sh)
 go build -o bin/ ./cmd/onced
 go build -C tools/bench -o "$PWD/bin/bench" .
 
@@ -16,7 +16,7 @@ while [ $# -gt 0 ] && [[ $1 != -* ]]; do
 done
 bench=(bin/bench "${parts[@]}" --commit "$commit" --document docs/reference/benchmarks.md "$@")
 if [[ " ${parts[*]} " == *" archive "* && " $* " != *" --baseline"* ]]; then
-	released=$(scripts/released.sh 1c407dd)
+	released=$(scripts/install/released.sh 1c407dd)
 	bench+=(--baseline "$released/onced")
 fi
 

@@ -106,8 +106,8 @@ damage() { # TIMES
 
 archive() { # ROW LENGTH FAULTS AT_LEAST [FLAG]
 	local weed release
-	weed=$(scripts/seaweedfs.sh)
-	release=$(scripts/released.sh newest)
+	weed=$(scripts/install/seaweedfs.sh)
+	release=$(scripts/install/released.sh newest)
 	# The row names the release, so its path is relative.
 	run "$1" "$2" "archive,encrypt,$3" mixed "$4" --rest 400ms --weed "$weed" --upgrade-from "${release#"$PWD"/}/onced" "${@:5}"
 }
@@ -124,7 +124,7 @@ whole_path() { # LENGTH [FLAG]
 }
 
 need_root_tools() {
-	scripts/packages.sh install ip=iproute2 nft=nftables nsenter=util-linux mkfs.ext4=e2fsprogs xfs_io=xfsprogs strace=strace
+	scripts/install/packages.sh install ip=iproute2 nft=nftables nsenter=util-linux mkfs.ext4=e2fsprogs xfs_io=xfsprogs strace=strace
 }
 
 as_root() { # LENGTH of each run, and the smallest numbers of FAULTS and POWER CUTS
@@ -137,7 +137,7 @@ as_root() { # LENGTH of each run, and the smallest numbers of FAULTS and POWER C
 
 matrix() { # FLAG...
 	need_root_tools
-	scripts/packages.sh install unshare=util-linux
+	scripts/install/packages.sh install unshare=util-linux
 	echo "=== matrix: one node stays sick, seed $seed"
 	proof "$work/onced-chaos" matrix --seed "$seed" --parallel "${PARALLEL:-6}" "$@"
 	faults=$((faults + $(figure faults)))
@@ -172,7 +172,7 @@ summarize() { # PART, which has just run
 	[ "${WRITE:-}" = 1 ] && [ "${line%% *}" = PASS ] || return 0
 	processor=$(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)
 	machine="${processor:-$(uname -m)}, $(nproc) cores, $(uname -sr)"
-	"$work/onced-chaos" summary docs/chaos.md "$(scripts/code-commit.sh)" "$machine" "$1" "$line"
+	"$work/onced-chaos" summary docs/chaos.md "$(scripts/build/code-commit.sh)" "$machine" "$1" "$line"
 }
 
 set -o pipefail

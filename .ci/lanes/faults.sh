@@ -3,8 +3,8 @@
 # an hour without faults.
 
 runtimes() {
-	scripts/require-runtimes.sh python node
-	scripts/packages.sh install curl=curl
+	scripts/install/require-runtimes.sh python node
+	scripts/install/packages.sh install curl=curl
 }
 
 # The machine beside its model, for about nine million operations, by two processes.
@@ -30,7 +30,7 @@ simulation() {
 
 # An hour of one seed takes up to 1.8 GiB, so only two seeds run at once.
 simulate() { # SEEDS LENGTH PACE FIRST [FLAG...]
-	GOGC=400 GOMEMLIMIT=3GiB scripts/named-tests.sh TestSimulation ./cluster -timeout 120m -parallel 2 \
+	GOGC=400 GOMEMLIMIT=3GiB scripts/check/named-tests.sh TestSimulation ./cluster -timeout 120m -parallel 2 \
 		-sim.seeds "$1" -sim.for "$2" -sim.pace "$3" -sim.first "$4" "${@:5}" >"$work/simulation" 2>&1 || {
 		grep -v -E '^=== ' "$work/simulation" | cut -c 1-300
 		return 1
@@ -39,7 +39,7 @@ simulate() { # SEEDS LENGTH PACE FIRST [FLAG...]
 }
 
 first "runtimes" runtimes
-aside "mutants apply" scripts/mutants.sh --apply
+aside "mutants apply" scripts/check/mutants.sh --apply
 step "quick chaos" scripts/chaos.sh quick
 step "kills" env DAMAGES="$(length 100 1000)" scripts/chaos.sh "$(length brief ci)"
 step "archive" scripts/chaos.sh "$(length archive-ci archive)"
@@ -53,7 +53,7 @@ if $soak; then
 	step "far node" scripts/chaos.sh far
 	step "whole path, long" scripts/chaos.sh path
 	beside "steady life" scripts/bench.sh life --document '' -o bin/life.jsonl
-	step "mutants" scripts/mutants.sh
+	step "mutants" scripts/check/mutants.sh
 	step "model" model
 	step "simulation" simulation
 fi

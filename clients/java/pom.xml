@@ -117,7 +117,7 @@
           </execution>
         </executions>
       </plugin>
-      <!-- scripts/java.sh runs it over all Java in the repository. -->
+      <!-- scripts/check/java.sh runs it over all Java in the repository. -->
       <plugin>
         <groupId>com.diffplug.spotless</groupId>
         <artifactId>spotless-maven-plugin</artifactId>

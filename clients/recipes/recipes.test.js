@@ -1,4 +1,4 @@
-// Tests of the recipes, with a cluster in memory and the PostgreSQL of scripts/postgres.sh.
+// Tests of the recipes, with a cluster in memory and the PostgreSQL of scripts/install/postgres.sh.
 import assert from "node:assert/strict";
 import test, { beforeEach } from "node:test";
 import { Expired, Failed, NotStarted, Refused, Uncertain } from "onced";

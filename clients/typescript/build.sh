@@ -2,7 +2,7 @@
 # Compiles src into dist, or into the given folder, for import and for require. dist is
 # committed, so that npm can install the package from Git. Use the pinned compiler:
 #
-#   scripts/frameworks.sh current clients/typescript/build.sh
+#   scripts/install/frameworks.sh current clients/typescript/build.sh
 set -eu
 here=$(dirname "${BASH_SOURCE[0]}")
 out=${1:-$here/dist}

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Tests the TypeScript client and its recipes with the cluster at ONCED_ENDPOINTS:
 #
-#   scripts/frameworks.sh current|oldest clients/typescript/check.sh
+#   scripts/install/frameworks.sh current|oldest clients/typescript/check.sh
 set -eu
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-: "${ONCED_FRAMEWORKS:?run this under scripts/frameworks.sh}" "${ONCED_ENDPOINTS:?start a cluster with: onced dev}"
-[ -n "${ONCED_TEST_POSTGRES:-}" ] || exec "$here/../../scripts/postgres.sh" "$here/check.sh"
+: "${ONCED_FRAMEWORKS:?run this under scripts/install/frameworks.sh}" "${ONCED_ENDPOINTS:?start a cluster with: onced dev}"
+[ -n "${ONCED_TEST_POSTGRES:-}" ] || exec "$here/../../scripts/install/postgres.sh" "$here/check.sh"
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 tests=("$here"/test/{*.test,client,tx}.js)

@@ -8,13 +8,13 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 port=${PORT:-8080}
 stop_seconds=${STOP_SECONDS:-10}
 
-scripts/require-runtimes.sh python
+scripts/install/require-runtimes.sh python
 go build -o bin/ ./cmd/onced
 python=python3
 if ! python3 -c 'import fastapi, stripe, uvicorn; stripe.StripeClient("").v1' 2>/dev/null; then
 	python=bin/shop/bin/python
 	[ "$($python -V 2>/dev/null)" = "$(python3 -V)" ] || python3 -m venv --clear bin/shop
-	$python -m pip install -q --disable-pip-version-check -c scripts/frameworks/current/requirements.txt fastapi requests stripe uvicorn
+	$python -m pip install -q --disable-pip-version-check -c test/frameworks/current/requirements.txt fastapi requests stripe uvicorn
 fi
 
 # Lets the shop finish its open requests, and kills it after STOP_SECONDS.

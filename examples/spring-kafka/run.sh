@@ -8,9 +8,9 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 if [ "${1:-}" != --inside ]; then
 	command -v "${ONCED_BIN:-go}" >/dev/null || { echo "run.sh: ${ONCED_BIN:-go} is missing" >&2 && exit 1; }
 	echo "building; the first time takes a few minutes"
-	scripts/java.sh with mvn -B -q -f examples/spring-kafka/with-onced.xml -pl :payments -am package -Dmaven.test.skip
+	scripts/check/java.sh with mvn -B -q -f examples/spring-kafka/with-onced.xml -pl :payments -am package -Dmaven.test.skip
 	echo "starting PostgreSQL, Kafka and onced"
-	exec scripts/postgres.sh scripts/kafka.sh examples/spring-kafka/run.sh --inside
+	exec scripts/install/postgres.sh scripts/install/kafka.sh examples/spring-kafka/run.sh --inside
 fi
 
 dir=$(mktemp -d)

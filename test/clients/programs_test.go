@@ -28,7 +28,7 @@ func (c *proxiedCluster) commandWithClusterEnv(program []string) *exec.Cmd {
 func compileJavaProgram(t *testing.T, class string) []string {
 	dir := t.TempDir()
 	if out, err := exec.Command("javac", "-encoding", "UTF-8", "-Xlint:all", "-Werror", "-d", dir, class+".java").CombinedOutput(); err != nil {
-		t.Fatalf("javac: %v; CLASSPATH must be what scripts/java.sh classpath prints\n%s", err, out)
+		t.Fatalf("javac: %v; CLASSPATH must be what scripts/check/java.sh classpath prints\n%s", err, out)
 	}
 	return []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", dir + ":" + os.Getenv("CLASSPATH"), class}
 }

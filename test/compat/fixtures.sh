@@ -10,7 +10,7 @@ if [ -f "testdata/$release.log.gz" ]; then
 	exit 2
 fi
 go test -count=1 -run '^TestDataOfAKilledReleaseOpensInThisVersion$' . -save
-folder=$(../../scripts/released.sh --source "$release")
-LOG_FILE=$PWD/testdata/$release.log ../../scripts/go-in.sh "$folder/source" test -count=1 -vet=off \
+folder=$(../../scripts/install/released.sh --source "$release")
+LOG_FILE=$PWD/testdata/$release.log ../../scripts/build/go-in.sh "$folder/source" test -count=1 -vet=off \
 	-run '^TestReleaseLogFixtureReachesEveryLevel$' ./fsm
 gzip -9 -n -f "testdata/$release.log"

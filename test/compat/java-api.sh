@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 export LC_ALL=C
 
-../../scripts/java.sh with mvn -B -q -f ../../clients/java compile
+../../scripts/check/java.sh with mvn -B -q -f ../../clients/java compile
 mapfile -t classes < <(find ../../clients/java/onced{,-spring}/target/classes -name '*.class' | sed 's/\.class$//' | sort | sed 's/$/.class/')
 # A line is a type, with its declaration or one of its members. A nested type counts if its outer one does.
 today=$(javap -protected "${classes[@]}" | sed 's/java\.lang\.//g; s/io\.github\.onced\.//g' | awk '

@@ -1,5 +1,5 @@
 // Package compat checks the two promises: a program that follows the manual of the newest release keeps
-// working, and what users stored with any release of releases.txt opens whole. scripts/compat.sh has the checks
+// working, and what users stored with any release of releases.txt opens whole. scripts/check/compat.sh has the checks
 // that need more than Go.
 package compat
 

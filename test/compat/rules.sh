@@ -11,12 +11,12 @@ if ! grep -q -x "$release" test/compat/releases.txt; then
 	echo "rules: add $release to test/compat/releases.txt first" >&2
 	exit 2
 fi
-source=$(scripts/released.sh --source "$release")/source
+source=$(scripts/install/released.sh --source "$release")/source
 
 work=$(mktemp -d "$source/.rules.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cp fsm/pinned_rules*_test.go "$work"
 
-RULES_FILE=$work/rules.log scripts/go-in.sh "$source" test -count=1 -vet=off -run '^TestWritePinnedRules$' "$work"
+RULES_FILE=$work/rules.log scripts/build/go-in.sh "$source" test -count=1 -vet=off -run '^TestWritePinnedRules$' "$work"
 gzip -9 -n "$work/rules.log"
 mv "$work/rules.log.gz" "fsm/testdata/rules_$release.log.gz"

@@ -96,7 +96,7 @@ func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 	r := newestRelease()
 	compare(t, "ns set --ttl", r.buildOnced(t), nodetest.BuildOnced(t))
 	folder := filepath.Dir(r.buildOnced(t))
-	mustRun(t, "../../scripts/go-in.sh", folder+"/source", "build", "-buildvcs=false", "-o", folder, "./cmd/onced-chaos")
+	mustRun(t, "../../scripts/build/go-in.sh", folder+"/source", "build", "-buildvcs=false", "-o", folder, "./cmd/onced-chaos")
 	compare(t, "check", folder+"/onced-chaos", buildOncedWithClockFile(t)+"-chaos")
 }
 

@@ -15,7 +15,7 @@ import (
 // These tests flood a port with unauthenticated connections, or a namespace with calls.
 // Other callers must be served meanwhile. Their latency is printed, not asserted.
 
-// maxFloodConnections limits the unauthenticated connections to one port. scripts/soak.sh raises it.
+// maxFloodConnections limits the unauthenticated connections to one port. scripts/check/soak.sh raises it.
 var maxFloodConnections = flag.Int("strangers", 2500, "connections of strangers to one port in the tests of attacks")
 
 // floodWithConnections keeps many connections to address open, and sends only what say writes.

@@ -322,7 +322,7 @@ func TestOutageRunbookResolvesUncertainKeysFromTheLedger(t *testing.T) {
 	follow("2. Wait for the leases, and export", "", "exported 500 of 500")
 	payOrders(entrance, slices.Concat(after, before), 1) // two new orders, and two replays
 	logged(len(after) + len(before))
-	postgres, err := filepath.Abs("../../scripts/postgres.sh")
+	postgres, err := filepath.Abs("../../scripts/install/postgres.sh")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -193,7 +193,7 @@ func startPrometheusWithAlerts(t *testing.T, alerts string, c *testCluster, page
 	t.Helper()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
-		t.Fatal("scripts/monitoring.sh gets Prometheus and runs this test: ", err)
+		t.Fatal("scripts/check/monitoring.sh gets Prometheus and runs this test: ", err)
 	}
 
 	dir := t.TempDir()

@@ -10,7 +10,7 @@ import (
 
 func TestNamedTestsScriptFailsUnlessEachTestPasses(t *testing.T) {
 	t.Parallel()
-	script, err := filepath.Abs("../../scripts/named-tests.sh")
+	script, err := filepath.Abs("../../scripts/check/named-tests.sh")
 	if err != nil {
 		t.Fatal(err)
 	}

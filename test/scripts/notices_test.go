@@ -17,7 +17,7 @@ func TestLicenseNoticesCoverEveryModule(t *testing.T) {
 		t.Fatal("the program's build info lists no modules: ", err)
 	}
 
-	cmd := exec.Command("scripts/notices.sh", program)
+	cmd := exec.Command("scripts/build/notices.sh", program)
 	cmd.Dir = "../.." // the module that built the program
 	out, err := cmd.CombinedOutput()
 	if err != nil {

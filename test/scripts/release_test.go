@@ -34,9 +34,9 @@ func TestReleaseIsReproducibleAndComplete(t *testing.T) {
 		return string(out)
 	}
 
-	in(".", "../../scripts/release.sh v0.0.1-test "+platform)
+	in(".", "../../scripts/build/release.sh v0.0.1-test "+platform)
 	// The same commit must give the same bytes.
-	in(".", "umask 077; OUT="+second+" TZ=Asia/Tokyo ../../scripts/release.sh v0.0.1-test "+platform)
+	in(".", "umask 077; OUT="+second+" TZ=Asia/Tokyo ../../scripts/build/release.sh v0.0.1-test "+platform)
 	in(second, "cmp checksums.txt $OUT/checksums.txt")
 
 	in(first, "sha256sum --check --strict checksums.txt")

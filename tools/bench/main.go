@@ -31,7 +31,7 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
 
   peers     these parts, in 20 minutes: %s
             They need etcd 3.7.3 and Valkey 9.1 or newer, and Debian's postgresql and nginx,
-            and the runtimes of scripts/require-runtimes.sh.
+            and the runtimes of scripts/install/require-runtimes.sh.
   documents processor time of the clients and the gateway for large JSON; it needs --against
   distance  latency beside etcd, with 0.3 to 40 ms between the nodes and slow syncs; 8 minutes.
             It needs strace, and keeps its data in /dev/shm. --against adds a third system.
@@ -59,7 +59,7 @@ These have a load that does not wait. They need root and control groups of versi
   fleets    many separate connections, in about 15 minutes: %s
   goodput   goodput against offered load, beside etcd; 7 minutes
 
-To compare any part with a release: --against "$(scripts/released.sh COMMIT)/onced".
+To compare any part with a release: --against "$(scripts/install/released.sh COMMIT)/onced".
 All other data goes to TMPDIR, which must be on a disk.
 
 `

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 for release in e7d9c7e 946f7a5; do
-	folder=$(scripts/released.sh --source $release)
+	folder=$(scripts/install/released.sh --source $release)
 	files=$(cd tools/migrate/$release && printf '%s\n' */*.go | sed "s|.*|\"&\": \"../../../../tools/migrate/$release/&\"|" | paste -s -d , -)
 	go build -C "$folder/source" -buildvcs=false -tags migration -overlay <(echo "{\"Replace\": {$files}}") -o "$PWD/bin/migrate/$release" ./migration
 done

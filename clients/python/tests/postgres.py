@@ -1,4 +1,4 @@
-"""Tests of tx: scripts/postgres.sh python postgres.py
+"""Tests of tx: scripts/install/postgres.sh python postgres.py
 
 What holds for every adapter is tested in test/system/tx.
 """

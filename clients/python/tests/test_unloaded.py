@@ -67,7 +67,7 @@ class PartialModels(InMemoryTestCase):
         self.assertEqual(canonical.digest(self.partial), canonical.digest({"account": "a"}))
 
 
-@unittest.skipUnless(importlib.util.find_spec("sqlmodel"), "only the current set of scripts/frameworks.sh has SQLModel")
+@unittest.skipUnless(importlib.util.find_spec("sqlmodel"), "only the current set of scripts/install/frameworks.sh has SQLModel")
 class SQLModelRows(InMemoryTestCase):
     @classmethod
     def setUpClass(cls):

@@ -1,4 +1,4 @@
-// Client.tx with the PostgreSQL at ONCED_TEST_POSTGRES (scripts/postgres.sh).
+// Client.tx with the PostgreSQL at ONCED_TEST_POSTGRES (scripts/install/postgres.sh).
 // What holds for every adapter is tested in test/system/tx.
 import assert from "node:assert/strict";
 import test from "node:test";
@@ -8,7 +8,7 @@ import { Cluster } from "../dist/oncedtest.js";
 import { idempotent as guarded } from "../dist/web.js";
 import { newGate, startServer, requireModule, mustNotRun, newKey, newKeyedRequest, captureWarnings } from "./support.js";
 
-const pg = requireModule("pg"), connectionString = process.env.ONCED_TEST_POSTGRES ?? assert.fail("run this under scripts/postgres.sh");
+const pg = requireModule("pg"), connectionString = process.env.ONCED_TEST_POSTGRES ?? assert.fail("run this under scripts/install/postgres.sh");
 const insertOrder = async (db, key) => (await db.query("INSERT INTO orders (key) VALUES ($1) RETURNING id", [key])).rows[0].id;
 const orderIds = async (pool, key) => (await pool.query("SELECT id FROM orders WHERE key = $1", [key])).rows.map((row) => row.id);
 

@@ -1,6 +1,6 @@
 """Does what docs/code/payments.md says. Only the ports are changed, and ages and random ids are not compared.
 
-scripts/frameworks.sh current scripts/java.sh with python examples/fastapi/tests/test_page.py
+scripts/install/frameworks.sh current scripts/check/java.sh with python examples/fastapi/tests/test_page.py
 """
 
 import os
@@ -86,7 +86,7 @@ class Page(unittest.TestCase):
         self.assert_takes_a_payment("js", "charge.mjs", "node")
 
     def test_java(self):
-        classpath = os.environ.get("CLASSPATH") or subprocess.check_output(["scripts/java.sh", "classpath"], cwd=rig.ROOT, text=True).strip()
+        classpath = os.environ.get("CLASSPATH") or subprocess.check_output(["scripts/check/java.sh", "classpath"], cwd=rig.ROOT, text=True).strip()
         self.assert_takes_a_payment("java", "Charge.java", "java", "-cp", classpath)
 
 

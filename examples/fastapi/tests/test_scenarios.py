@@ -1,6 +1,6 @@
 """The life of an order, on three real nodes. Every scenario counts at the provider.
 
-scripts/frameworks.sh current python examples/fastapi/tests/test_scenarios.py
+scripts/install/frameworks.sh current python examples/fastapi/tests/test_scenarios.py
 """
 
 import sqlite3

@@ -55,7 +55,7 @@ func (s *Server) Setenv(t interface{ Setenv(name, value string) }) {
 }
 
 // Start runs the program weed in dir, which must exist, and returns once its empty bucket takes
-// objects. scripts/seaweedfs.sh finds the program. The caller must kill the server's process.
+// objects. scripts/install/seaweedfs.sh finds the program. The caller must kill the server's process.
 func Start(ctx context.Context, weed, dir string) (*Server, error) {
 	identities := fmt.Sprintf(`{"identities": [
 		{"name": "writer", "credentials": [{"accessKey": %q, "secretKey": %[3]q}], "actions": ["Admin", "Read", "Write", "List"]},
@@ -79,7 +79,7 @@ func Start(ctx context.Context, weed, dir string) (*Server, error) {
 	return startServer(ctx, "SeaweedFS", cmd, dir, port)
 }
 
-// StartRclone is Start for the S3 server of rclone, which scripts/rclone.sh finds. It does not know ReaderKeyID.
+// StartRclone is Start for the S3 server of rclone, which scripts/install/rclone.sh finds. It does not know ReaderKeyID.
 func StartRclone(ctx context.Context, rclone, dir string) (*Server, error) {
 	port, err := localcluster.FreePorts(1)
 	if err != nil {

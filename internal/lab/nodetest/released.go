@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// exitWithoutHistory is the exit code of scripts/released.sh if Git does not have the commit.
+// exitWithoutHistory is the exit code of scripts/install/released.sh if Git does not have the commit.
 const exitWithoutHistory = 3
 
 // ReleasedOnced returns the path of the onced program of a release, and builds it if necessary.
@@ -31,7 +31,7 @@ func prepareReleaseFolder(t testing.TB, args ...string) string {
 		t.Fatal(err)
 	}
 
-	cmd := exec.Command(filepath.Join(root, "scripts", "released.sh"), args...)
+	cmd := exec.Command(filepath.Join(root, "scripts", "install", "released.sh"), args...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	folder, err := cmd.Output()

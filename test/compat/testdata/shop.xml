@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- A user's project. scripts/installs.sh adds the dependency that the manual gives. -->
+<!-- A user's project. scripts/check/installs.sh adds the dependency that the manual gives. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>com.example</groupId>

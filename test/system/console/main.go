@@ -1,6 +1,6 @@
 // Command consoletest shows the web console in all of its states, served by a fake
 // node, and takes pictures of it. Its tests drive the console in Chromium, with the
-// fake node and with a real cluster. scripts/console.sh runs them.
+// fake node and with a real cluster. scripts/check/console.sh runs them.
 package main
 
 import (

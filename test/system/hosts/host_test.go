@@ -1,6 +1,6 @@
 //go:build linux && long
 
-// Package hosts runs the manual's pages and the units under real systemd. Start it with scripts/hosts.sh.
+// Package hosts runs the manual's pages and the units under real systemd. Start it with scripts/check/hosts.sh.
 //
 // The hosts share the kernel and the clock of this machine. They have no udev, so fstab names a disk by its
 // path in /disks. A power cut drops what the disks have not synced, but spares the root file system.
@@ -44,7 +44,7 @@ func runProgram(args ...string) (string, error) {
 // newHost makes a host that is switched off. It has the user ops, who may use sudo.
 func newHost(t *testing.T, address, share string, disks ...string) *host {
 	if os.Getenv("HOSTS_ISOLATED") == "" {
-		t.Fatal("these tests need their own namespaces: run scripts/hosts.sh")
+		t.Fatal("these tests need their own namespaces: run scripts/check/hosts.sh")
 	}
 	h := &host{t: t, address: address, name: "host" + path.Ext(address)[1:], dir: t.TempDir(), share: share, disks: map[string]string{}}
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs the tests' program in the control group of scripts/hosts.sh, with its own mounts, processes and
+# Runs the tests' program in the control group of scripts/check/hosts.sh, with its own mounts, processes and
 # network. That has only a bridge, so the manual's addresses lead to nothing but the tests' hosts.
 set -eu
 if [ $$ -ne 1 ]; then

@@ -30,7 +30,7 @@ type options struct {
 	respondEarly bool
 
 	self, source     string // this program, and the root of the repository
-	binary, release  string // release is a folder of scripts/released.sh
+	binary, release  string // release is a folder of scripts/install/released.sh
 	ormPython        string
 	ormModules       string
 	consumer         string // its class path

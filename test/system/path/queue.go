@@ -48,7 +48,7 @@ func consumerKey(o *order) string {
 	return strings.Join([]string{"kafka", o.Route.Path, o.Route.Path, o.Customer, o.Key}, ":")
 }
 
-// addConsumers creates the topics on the broker of scripts/kafka.sh, and adds two consumers.
+// addConsumers creates the topics on the broker of scripts/install/kafka.sh, and adds two consumers.
 func (r *rig) addConsumers(ctx context.Context, env []string) error {
 	broker := os.Getenv("ONCED_TEST_KAFKA")
 	if broker == "" {

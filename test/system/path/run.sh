@@ -9,7 +9,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export DEBIAN=nginx PYTHONDONTWRITEBYTECODE=1
 unset ONCED_TEST_KAFKA # each run needs empty topics
-PATH=$(scripts/postgres.sh --programs):$PATH
+PATH=$(scripts/install/postgres.sh --programs):$PATH
 commit=$(git rev-parse --short=8 HEAD)
 if [ -n "$(git status --porcelain -- . ':!*.md' ':!*.svg')" ]; then commit+=" and changes"; fi
 go build -C test/system/path -ldflags=-s -o "$work/chaospath" .
@@ -17,22 +17,22 @@ go build -C test/system/path -ldflags=-s -o "$work/chaospath" .
 takes_part() { [[ -z ${GUARDS:-} || ,$GUARDS, == *,$1,* ]]; }
 
 run() { # MODE FLAG...
-	local flags=(--onced "$work/onced" --seed "$SEED" --commit "$commit") beside=(scripts/frameworks.sh current) found
+	local flags=(--onced "$work/onced" --seed "$SEED" --commit "$commit") beside=(scripts/install/frameworks.sh current) found
 	if [[ " $* " =~ \ --?h(elp)?\  ]]; then "$work/chaospath" "$@" && return; fi
 	if [ -n "${MUTANT:-}" ]; then # without the release, which would stand in for it at first
-		scripts/mutants.sh --build "$work/onced" "$MUTANT" || return 2
+		scripts/check/mutants.sh --build "$work/onced" "$MUTANT" || return 2
 	else
 		go build -ldflags=-s -o "$work/onced" ./cmd/onced
-		if [ "$1" = path ]; then found=$(scripts/released.sh newest) && flags+=(--release "$found") || return 2; fi
+		if [ "$1" = path ]; then found=$(scripts/install/released.sh newest) && flags+=(--release "$found") || return 2; fi
 		if [ "${WRITE:-}" = 1 ]; then flags+=(--document test/system/path/README.md); fi
 	fi
 	if takes_part orm; then
-		found=$(scripts/frameworks.sh orms sh -c 'command -v python3') && flags+=(--orm-python "$found") || return 2
-		found=$(scripts/frameworks.sh orms printenv NODE_PATH) && flags+=(--orm-modules "$found") || return 2
+		found=$(scripts/install/frameworks.sh orms sh -c 'command -v python3') && flags+=(--orm-python "$found") || return 2
+		found=$(scripts/install/frameworks.sh orms printenv NODE_PATH) && flags+=(--orm-modules "$found") || return 2
 	fi
 	if takes_part java; then
-		found=$(scripts/java.sh with test/system/path/consumer/build.sh "$work/consumer") && flags+=(--consumer "$found") || return 2
-		beside+=(scripts/kafka.sh)
+		found=$(scripts/check/java.sh with test/system/path/consumer/build.sh "$work/consumer") && flags+=(--consumer "$found") || return 2
+		beside+=(scripts/install/kafka.sh)
 	fi
 	"${beside[@]}" "$work/chaospath" "$1" "${flags[@]}" "${@:2}"
 }
@@ -40,7 +40,7 @@ run() { # MODE FLAG...
 case $1 in
 path) run "$@" ;;
 path-compare)
-	etcd=$(scripts/etcd.sh)
+	etcd=$(scripts/install/etcd.sh)
 	GUARDS=gateway PATH=$PATH:${etcd%/*} run "$@"
 	;;
 path-brief)

@@ -34,7 +34,7 @@ type shopApplication struct {
 func startApplication(t *testing.T, command []string, isOpen func(*shopApplication) bool) *shopApplication {
 	t.Helper()
 	if os.Getenv("ONCED_FRAMEWORKS") != "shops" {
-		nodetest.SkipForMissing(t, "the applications, which scripts/shops.sh installs")
+		nodetest.SkipForMissing(t, "the applications, which scripts/check/shops.sh installs")
 	}
 	port := nodetest.FreePorts(t, 1)
 	database := createDatabase(t)
@@ -63,7 +63,7 @@ func createDatabase(t *testing.T) string {
 	t.Helper()
 	server, err := url.Parse(os.Getenv("ONCED_TEST_POSTGRES"))
 	if err != nil || server.Host == "" {
-		t.Fatal("ONCED_TEST_POSTGRES has no URL: run scripts/shops.sh")
+		t.Fatal("ONCED_TEST_POSTGRES has no URL: run scripts/check/shops.sh")
 	}
 	name := "shop_" + strings.ToLower(rand.Text())
 	if _, err := connectToDatabase(t, server.String()).Exec(t.Context(), "CREATE DATABASE "+name); err != nil {

@@ -1,6 +1,6 @@
 // Package shops tests the recipes of docs/gateway/checkout.md as they are printed, and counts the
 // charges at a mock provider. The tests with real applications have the tag long, and
-// scripts/shops.sh runs them.
+// scripts/check/shops.sh runs them.
 package shops
 
 import (

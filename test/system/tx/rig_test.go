@@ -131,7 +131,7 @@ var (
 const release010, release020, newestRelease = "d58780a", "5d8e1df", "newest"
 
 func releasedSourceDir(commit string) string {
-	return commandOutput(repositoryRoot+"/scripts/released.sh", "--source", commit) + "/source"
+	return commandOutput(repositoryRoot+"/scripts/install/released.sh", "--source", commit) + "/source"
 }
 
 func buildReleasedWorker(commit, tags string) string {

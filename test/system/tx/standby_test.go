@@ -155,7 +155,7 @@ type primaryWithStandby struct {
 const nobodyUID = 65534 // PostgreSQL refuses to run as root
 
 func startPrimaryWithStandby(t *testing.T) *primaryWithStandby {
-	initdb := must(filepath.EvalSymlinks(commandOutput(repositoryRoot+"/scripts/postgres.sh", "--programs") + "/initdb"))
+	initdb := must(filepath.EvalSymlinks(commandOutput(repositoryRoot+"/scripts/install/postgres.sh", "--programs") + "/initdb"))
 	p := &primaryWithStandby{programs: filepath.Dir(initdb), dir: must(os.MkdirTemp("", "standby")), port: nodetest.FreePorts(t, 2)}
 	t.Cleanup(func() { must(0, os.RemoveAll(p.dir)) })
 	if os.Getuid() == 0 {

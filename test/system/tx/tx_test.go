@@ -1,5 +1,5 @@
 // Package txtest tests Tx in all languages against a real PostgreSQL. It is a module of
-// its own, so that onced depends on no driver. scripts/transactions.sh runs it.
+// its own, so that onced depends on no driver. scripts/check/transactions.sh runs it.
 package txtest
 
 import (
@@ -51,7 +51,7 @@ func queryInt(db *sql.DB, query string, args ...any) (n int) {
 
 func TestMain(m *testing.M) {
 	if projectDir == "" {
-		panic("run these tests with scripts/transactions.sh")
+		panic("run these tests with scripts/check/transactions.sh")
 	}
 	m.Run()
 }

@@ -46,7 +46,7 @@ func (p plan) pairWithOtherBuild() (twins plan, ratios []ratioSpec) {
 	return twins, ratios
 }
 
-// SourceTreeOf returns the source tree that scripts/released.sh has put beside a binary, or
+// SourceTreeOf returns the source tree that scripts/install/released.sh has put beside a binary, or
 // else root.
 func SourceTreeOf(binary, root string) string {
 	tree := filepath.Join(filepath.Dir(binary), "source")

@@ -49,7 +49,7 @@ type clientProgram struct {
 
 // install gets the packages that are pinned in rivals/.
 func (p *clientProgram) install(ctx context.Context) (err error) {
-	p.packages, err = runIn(ctx, p.root, "scripts/tools.sh", p.kind.name, "rivals")
+	p.packages, err = runIn(ctx, p.root, "scripts/install/tools.sh", p.kind.name, "rivals")
 	return err
 }
 

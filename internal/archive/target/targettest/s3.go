@@ -33,7 +33,7 @@ func SkipUnlessS3IsEnabled(t testing.TB) {
 }
 
 // StartS3 starts SeaweedFS with an empty bucket, until the test ends. That takes some seconds,
-// so share it among subtests. The test is skipped if scripts/seaweedfs.sh cannot install it.
+// so share it among subtests. The test is skipped if scripts/install/seaweedfs.sh cannot install it.
 func StartS3(t testing.TB) *S3 {
 	t.Helper()
 	server, err := locals3.Start(t.Context(), installServerProgram(t, "seaweedfs.sh"), t.TempDir())
@@ -61,12 +61,12 @@ func installServerProgram(t testing.TB, script string) string {
 	if err != nil {
 		t.Fatalf("cannot find the repository: %v", err)
 	}
-	path, err := exec.Command(filepath.Join(strings.TrimSpace(string(root)), "scripts", script)).Output()
+	path, err := exec.Command(filepath.Join(strings.TrimSpace(string(root)), "scripts", "install", script)).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		if exit.ExitCode() == 3 {
 			nodetest.SkipForMissing(t, "an S3 server: "+string(exit.Stderr))
 		}
-		t.Fatalf("scripts/%s: %v\n%s", script, err, exit.Stderr)
+		t.Fatalf("scripts/install/%s: %v\n%s", script, err, exit.Stderr)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/hostinstall"
 )
 
-// These tests never get as far as the host: scripts/hosts.sh does that.
+// These tests never get as far as the host: scripts/check/hosts.sh does that.
 
 func TestInstallRefusesWrongArguments(t *testing.T) {
 	t.Parallel()

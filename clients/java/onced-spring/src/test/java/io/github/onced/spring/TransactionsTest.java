@@ -69,7 +69,7 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** A whole Boot application with JPA, on the PostgreSQL of scripts/postgres.sh. test/system/tx has the races. */
+/** A whole Boot application with JPA, on the PostgreSQL of scripts/install/postgres.sh. test/system/tx has the races. */
 @Timeout(300)
 class TransactionsTest {
     @RegisterExtension
@@ -175,7 +175,7 @@ class TransactionsTest {
     @BeforeAll
     static void start() {
         URI server = URI.create(
-                Objects.requireNonNull(System.getenv("ONCED_TEST_POSTGRES"), "run this under scripts/postgres.sh"));
+                Objects.requireNonNull(System.getenv("ONCED_TEST_POSTGRES"), "run this under scripts/install/postgres.sh"));
         url = "jdbc:postgresql://" + server.getHost() + ":" + server.getPort() + server.getPath() + "?user="
                 + server.getUserInfo() + "&currentSchema=springtx";
         outside = new JdbcTemplate(new DriverManagerDataSource(url));

@@ -23,7 +23,7 @@ import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** The broker, the database and the cluster that scripts/spring-kafka.sh has started. */
+/** The broker, the database and the cluster that scripts/check/spring-kafka.sh has started. */
 final class KafkaFixture {
     static final String BROKER = requireEnvironmentVariable("ONCED_TEST_KAFKA");
     static final String ENDPOINTS = requireEnvironmentVariable("ONCED_ENDPOINTS");
@@ -39,7 +39,7 @@ final class KafkaFixture {
     private KafkaFixture() {}
 
     static String requireEnvironmentVariable(String name) {
-        return Objects.requireNonNull(System.getenv(name), name + " is not set: run scripts/spring-kafka.sh");
+        return Objects.requireNonNull(System.getenv(name), name + " is not set: run scripts/check/spring-kafka.sh");
     }
 
     /** Returns the arguments of a Spring Boot application that uses these parts. */
