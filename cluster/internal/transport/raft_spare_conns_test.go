@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func (l *pipeLink) openSpareConns() {
@@ -53,7 +54,7 @@ func TestRaftTakesSpareConnsInsteadOfDialling(t *testing.T) {
 		}
 		l.acceptRaftCalls()
 		for i, succeeded := range results {
-			if got, want := <-succeeded, i < spareConnsWanted; got != want {
+			if got, want := nodetest.Receive(t, succeeded), i < spareConnsWanted; got != want {
 				t.Errorf("concurrent call %d while dials fail: success = %t, want %t", i+1, got, want)
 			}
 		}
