@@ -10,18 +10,15 @@ import (
 const modulePath = "github.com/onced/onced"
 
 // allowedImports is every allowed import between the packages of the module, by their
-// top-level folder, or the folder below an internal/, lab/ or cmd/. Each new folder must be
+// top-level folder, or the folder below an internal/, lab/, cmd/, cluster/ or cli/. Each new folder must be
 // added here.
 var allowedImports = map[string][]string{
 	"idem":                             {},
 	"fsm":                              {"idem"},
-	"cluster":                          {"idem", "fsm", "internal/events", "internal/handshake", "internal/pki", "internal/oldrelease", "internal/encryption", "internal/archive", "internal/fsguard", "internal/history", "internal/sleep", "internal/fsowner", "internal/timeouts"},
 	"internal/history":                 {"idem", "fsm"},
 	"httpapi":                          {"internal/errcode", "idem", "fsm", "internal/events", "internal/handshake", "internal/admission", "internal/hangup", "internal/sentkey", "internal/encryption", "internal/pace", "internal/triage", "internal/timeouts"},
 	"internal/apicall":                 {"idem", "internal/warn", "internal/pki", "internal/textfile", "internal/fsguard"},
 	"client":                           {"idem", "internal/barerefusal", "internal/apicall", "internal/pki", "internal/warn", "internal/subsets", "internal/timeouts"},
-	"gateway":                          {"internal/errcode", "internal/barerefusal", "client", "idem", "internal/warn", "internal/webhook", "internal/sentkey", "gateway/internal/upstream", "internal/pki", "internal/subsets", "internal/timeouts", "internal/textfile"},
-	"gateway/internal/upstream":        {"internal/pki", "internal/sleep", "internal/timeouts"},
 	"internal/webhook":                 {},
 	"cmd/onced/internal/listen":        {"internal/sleep"},
 	"cmd/onced/internal/consoleproxy":  {"idem", "internal/netaddr"},
@@ -49,13 +46,13 @@ var allowedImports = map[string][]string{
 	"internal/sleep":                   {},
 	"internal/timeouts":                {},
 	"internal/subsets":                 {},
-	"internal/backup":                  {"idem", "fsm", "cluster", "internal/pace", "internal/fsguard", "internal/history", "internal/fsowner"},
+	"internal/backup":                  {"idem", "fsm", "cluster", "internal/pace", "internal/fsguard", "internal/history", "internal/fsowner", "cluster/storage"},
 	"internal/archive":                 {"idem", "fsm", "internal/fsguard", "internal/pace", "internal/lab/locals3", "internal/lab/nodetest", "internal/history", "internal/sleep", "internal/fsowner", "internal/pki"},
 	"internal/netaddr":                 {},
 	"cmd/onced/internal/draining":      {},
 	"cmd/onced/internal/logqueue":      {},
 	"internal/cmdline":                 {"idem"},
-	"cmd/onced/internal/server":        {"cmd/onced/internal/listen", "idem", "fsm", "cluster", "httpapi", "cmd/onced/internal/draining", "internal/admission", "internal/backup", "internal/build", "internal/cmdline", "internal/netaddr", "internal/pki", "internal/encryption", "internal/archive", "internal/fsguard", "internal/fsowner", "internal/history", "internal/sleep", "internal/timeouts"},
+	"cmd/onced/internal/server":        {"cmd/onced/internal/listen", "idem", "fsm", "cluster", "httpapi", "cmd/onced/internal/draining", "internal/admission", "internal/backup", "internal/build", "internal/cmdline", "internal/netaddr", "internal/pki", "internal/encryption", "internal/archive", "internal/fsguard", "internal/fsowner", "internal/history", "internal/sleep", "internal/timeouts", "cluster/reseed", "cluster/storage"},
 	"cmd/onced/internal/clusterdir":    {"internal/cmdline", "internal/netaddr", "internal/pki", "internal/textfile", "internal/encryption", "internal/fsowner"},
 	"internal/localcluster":            {"internal/netaddr", "internal/pki"},
 	"internal/lab/locals3":             {"internal/localcluster"},
@@ -75,9 +72,8 @@ var allowedImports = map[string][]string{
 	"internal/lab/nodetest":            {"internal/localcluster", "internal/lab/linkdelay", "internal/lab/testio", "internal/timeouts"},
 	"internal/lab/openapitest":         {},
 	"internal/lab/randomlog":           {"fsm"},
-	"cmd/onced":                        {"internal/errcode", "internal/barerefusal", "idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "cmd/onced/internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "cmd/onced/internal/server", "cmd/onced/internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "cmd/onced/internal/listen", "cmd/onced/internal/systemdunit", "cmd/onced/internal/consoleproxy", "cmd/onced/internal/logqueue", "cmd/onced/internal/outcomefile", "cmd/onced/internal/reconcile", "internal/encryption", "internal/triage", "internal/archive", "internal/fsguard", "internal/history", "internal/fsowner", "cmd/onced/internal/execchild", "cmd/onced/internal/hostinstall", "internal/timeouts"},
 	"cmd/onced-chaos":                  {"internal/build", "internal/lab/chaos", "internal/lab/docblock", "internal/cmdline", "internal/lab/surge"},
-	"tools":                            {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/lab/docblock", "internal/lab/svg", "internal/oldrelease", "internal/localcluster", "internal/sleep", "internal/fsowner"},
+	"tools":                            {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/lab/docblock", "internal/lab/svg", "internal/oldrelease", "internal/localcluster", "internal/sleep", "internal/fsowner", "cluster/storage"},
 	"test":                             {"idem", "fsm", "cluster", "httpapi", "client", "oncedtest", "internal/localcluster", "internal/triage"},
 	// What a reader copies: a program of its own that links the client or the
 	// middleware.
@@ -85,6 +81,44 @@ var allowedImports = map[string][]string{
 	"clients":  {"client", "gateway", "idem", "oncedtest"},
 	// A cluster for the unit tests of other people's programs.
 	"oncedtest": {"client", "fsm", "httpapi", "idem", "internal/memnode"},
+
+	// Only the root of cluster knows the Node.
+	"cluster":                      {"cluster/internal/apply", "cluster/internal/clock", "cluster/internal/health", "cluster/internal/identity", "cluster/internal/keychoice", "cluster/internal/latest", "cluster/internal/maintenance", "cluster/internal/proposal", "cluster/internal/raftlogger", "cluster/internal/replication", "cluster/internal/rollback", "cluster/internal/transport", "cluster/peerpb", "cluster/storage", "fsm", "idem", "internal/archive", "internal/encryption", "internal/events", "internal/pki", "internal/sleep"},
+	"cluster/internal/apply":       {"cluster/internal/clock", "cluster/storage", "fsm", "internal/events"},
+	"cluster/internal/clock":       {"cluster/internal/latest", "cluster/peerpb", "fsm", "idem", "internal/sleep"},
+	"cluster/internal/health":      {},
+	"cluster/internal/identity":    {"cluster/internal/transport", "cluster/peerpb", "cluster/storage", "fsm", "internal/fsowner", "internal/history", "internal/oldrelease"},
+	"cluster/internal/keychoice":   {"fsm", "internal/encryption"},
+	"cluster/internal/latest":      {},
+	"cluster/internal/maintenance": {"cluster/internal/apply", "cluster/internal/clock", "cluster/internal/proposal", "cluster/storage", "fsm", "idem", "internal/sleep"},
+	"cluster/internal/proposal":    {"cluster/internal/transport", "cluster/peerpb", "cluster/storage", "fsm", "idem"},
+	"cluster/internal/raftlogger":  {},
+	"cluster/internal/replication": {"internal/sleep"},
+	"cluster/internal/rollback":    {"cluster/internal/identity", "cluster/internal/latest", "cluster/internal/transport", "cluster/peerpb", "cluster/storage", "fsm", "idem", "internal/archive", "internal/fsguard", "internal/fsowner", "internal/history", "internal/sleep", "internal/timeouts"},
+	"cluster/internal/transport":   {"cluster/internal/replication", "cluster/peerpb", "cluster/storage", "internal/handshake", "internal/pki", "internal/sleep", "internal/timeouts"},
+	"cluster/peerpb":               {"fsm"},
+	"cluster/reseed":               {"cluster/internal/apply", "cluster/internal/identity", "cluster/internal/keychoice", "cluster/internal/raftlogger", "cluster/storage", "fsm", "internal/archive", "internal/encryption", "internal/history"},
+	"cluster/storage":              {"fsm", "internal/archive", "internal/fsowner"},
+
+	// The leaves of the gateway know neither a rule nor the client.
+	"gateway":                    {"client", "gateway/internal/pathmatch", "gateway/internal/payload", "gateway/internal/recording", "gateway/internal/settle", "gateway/internal/upstream", "idem", "internal/barerefusal", "internal/errcode", "internal/pki", "internal/sentkey", "internal/subsets", "internal/timeouts", "internal/warn", "internal/webhook"},
+	"gateway/internal/pathmatch": {},
+	"gateway/internal/payload":   {"idem"},
+	"gateway/internal/recording": {"idem"},
+	"gateway/internal/settle":    {"gateway/internal/payload", "gateway/internal/recording", "idem", "internal/barerefusal", "internal/textfile"},
+	"gateway/internal/upstream":  {"internal/pki", "internal/sleep", "internal/timeouts"},
+
+	// No group of commands imports another, except that setup imports serve.
+	"cmd/onced":                       {"cmd/onced/internal/cli", "cmd/onced/internal/cli/admin", "cmd/onced/internal/cli/backup", "cmd/onced/internal/cli/keys", "cmd/onced/internal/cli/serve", "cmd/onced/internal/cli/setup", "cmd/onced/internal/cli/watch", "internal/build"},
+	"cmd/onced/internal/cli":          {"client", "cluster", "cmd/onced/internal/clusterdir", "cmd/onced/internal/listen", "cmd/onced/internal/logqueue", "cmd/onced/internal/server", "fsm", "httpapi", "idem", "internal/apicall", "internal/archive", "internal/backup", "internal/build", "internal/cmdline", "internal/errcode", "internal/netaddr", "internal/pki", "internal/sentkey", "internal/textfile", "internal/timeouts"},
+	"cmd/onced/internal/cli/admin":    {"cluster", "cmd/onced/internal/cli", "cmd/onced/internal/cli/settings", "cmd/onced/internal/clusterdir", "cmd/onced/internal/server", "fsm", "httpapi", "idem", "internal/apicall", "internal/cmdline", "internal/encryption", "internal/pki"},
+	"cmd/onced/internal/cli/backup":   {"cluster", "cluster/reseed", "cmd/onced/internal/cli", "cmd/onced/internal/cli/settings", "cmd/onced/internal/clusterdir", "cmd/onced/internal/server", "fsm", "httpapi", "idem", "internal/archive", "internal/backup", "internal/cmdline", "internal/history", "internal/netaddr"},
+	"cmd/onced/internal/cli/clitest":  {"cmd/onced/internal/cli", "fsm", "idem", "internal/apicall", "internal/lab/nodetest", "internal/lab/testio", "internal/localcluster", "internal/netaddr", "oncedtest"},
+	"cmd/onced/internal/cli/keys":     {"client", "cmd/onced/internal/cli", "cmd/onced/internal/execchild", "cmd/onced/internal/gatewayserver", "cmd/onced/internal/outcomefile", "cmd/onced/internal/reconcile", "idem", "internal/apicall", "internal/barerefusal", "internal/cmdline", "internal/pki", "internal/sentkey", "internal/timeouts", "internal/triage"},
+	"cmd/onced/internal/cli/serve":    {"cluster", "cmd/onced/internal/cli", "cmd/onced/internal/cli/settings", "cmd/onced/internal/gatewayserver", "cmd/onced/internal/listen", "cmd/onced/internal/server", "cmd/onced/internal/systemdunit", "idem", "internal/apicall", "internal/archive", "internal/cmdline", "internal/fsguard", "internal/fsowner", "internal/localcluster", "internal/netaddr", "internal/textfile", "internal/timeouts"},
+	"cmd/onced/internal/cli/settings": {"cluster", "cmd/onced/internal/cli", "cmd/onced/internal/clusterdir", "cmd/onced/internal/server", "cmd/onced/internal/systemdunit", "internal/archive", "internal/cmdline", "internal/textfile"},
+	"cmd/onced/internal/cli/setup":    {"client", "cmd/onced/internal/cli", "cmd/onced/internal/cli/serve", "cmd/onced/internal/cli/settings", "cmd/onced/internal/clusterdir", "cmd/onced/internal/gatewayserver", "cmd/onced/internal/hostinstall", "cmd/onced/internal/server", "fsm", "gateway", "httpapi", "idem", "internal/apicall", "internal/archive", "internal/cmdline", "internal/pki", "internal/textfile"},
+	"cmd/onced/internal/cli/watch":    {"cmd/onced/internal/cli", "cmd/onced/internal/consoleproxy", "fsm", "gateway", "httpapi", "idem", "internal/apicall", "internal/bench", "internal/errcode", "internal/fsowner", "internal/pki", "internal/textfile"},
 }
 
 // forbiddenDependencies is what a folder must not reach, even through others.
@@ -129,7 +163,9 @@ func folderOfPackage(pkg string) string {
 		return ""
 	}
 	parts := strings.Split(rest, "/")
-	for _, parent := range []string{"cmd/onced/internal/", "gateway/internal/", "internal/lab/", "internal/", "cmd/"} {
+	for _, parent := range []string{
+		"cmd/onced/internal/cli/", "cmd/onced/internal/", "cluster/internal/", "cluster/", "gateway/internal/", "internal/lab/", "internal/", "cmd/",
+	} {
 		if below, ok := strings.CutPrefix(rest, parent); ok {
 			name, _, _ := strings.Cut(below, "/")
 			return parent + name
@@ -179,6 +215,9 @@ func TestPackagesImportOnlyWhatIsAllowed(t *testing.T) {
 			}
 		}
 		for _, pkg := range own {
+			if strings.HasSuffix(pkg, "/clitest") { // it is reached if more than tests import it
+				continue
+			}
 			if pkg == modulePath+"/"+top || strings.HasPrefix(pkg, modulePath+"/"+top+"/") {
 				reach(pkg)
 			}
