@@ -1,4 +1,4 @@
-"""The rules B, C and D at the top of docs/reference/guards.md, as far as HTTP shows them. deploys.py has D for functions."""
+"""The rules B, C and D of docs/reference/gateway.md#what-every-guard-does, as far as HTTP shows them. deploys.py has D for functions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from harness.trial import Trial
 
 from .options import logged
 from .requests import FORM
-
 
 @check("G7", {
     f"{label} with {status} at {path}": (Plan(status, do=do), path)
@@ -26,7 +25,6 @@ def rule_b_escaped_error(t: Trial, plan: Plan, path: str) -> None:
     refused(t.send(path=path), 409, "idempotency_uncertain")
     t.ran(1)
 
-
 @check("G12", {
     "GraphQL": ("idempotencyKey", {"body": b'{"query": "mutation", "variables": {"input": {"idempotencyKey": "not-for-the-log"}}}'}),
     "form": ("idempotency_token", {"body": b"amount=10&idempotency_token=not-for-the-log", "media": FORM}),
@@ -38,7 +36,6 @@ def rule_c_warns_of_a_key_in_a_field(t: Trial, name: str, request: dict[str, Any
     t.ran(3)
     eventually(lambda: logged(t, name), f"no warning names {name}")
     equal("warnings, and lines with the key", (logged(t, name), logged(t, "not-for-the-log")), (1, 0))
-
 
 @check("G4")
 def rule_d_a_null_in_a_body_counts(t: Trial) -> None:
