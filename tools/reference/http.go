@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	_ "embed"
 	"fmt"
 	"iter"
 	"os"
@@ -11,6 +12,12 @@ import (
 
 	"go.yaml.in/yaml/v4"
 )
+
+// apiIntroduction is the Markdown before the routes. TestAPIPageCommandsPrintWhatItShows runs its examples
+// from the generated page, so copy here what that test's -update has changed there.
+//
+//go:embed api_introduction.txt
+var apiIntroduction string
 
 // yamlNode is a part of the OpenAPI document. It keeps the order of the document. A part
 // that is absent reads as empty.
@@ -77,10 +84,7 @@ func writeHTTP(p *page, file string) error {
 	}
 
 	a := apiWriter{p, yamlNode{*document.Content[0]}}
-	p.add("# Routes and members",
-		"From [openapi.yaml](../../httpapi/openapi.yaml). [HTTP API](api.md) has examples, and\n"+
-			"[Credentials](../security/access.md#credentials) the role that a call needs. "+
-			"A refusal is a [Problem](#problem).", "## Routes")
+	p.add(apiIntroduction, "## Routes")
 	for route, item := range a.root.at("paths").members() {
 		for method, operation := range item.members() {
 			if method != "parameters" {

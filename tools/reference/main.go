@@ -3,7 +3,7 @@
 //	make reference
 //
 // It asks a build of onced for its help and its error codes. It reads the rest from
-// httpapi/openapi.yaml and from the Go source.
+// httpapi/openapi.yaml, from api_introduction.txt and from the Go source.
 package main
 
 import (
@@ -58,7 +58,7 @@ func generatePages(root string, onced oncedProgram) (map[string]string, error) {
 		"settings.md": func(p *page) error { return writeSettings(p, commands, code) },
 		"errors.md":   func(p *page) error { return writeErrors(p, onced, code) },
 		"metrics.md":  func(p *page) error { return writeMetrics(p, code) },
-		"http.md":     func(p *page) error { return writeHTTP(p, filepath.Join(root, "httpapi/openapi.yaml")) },
+		"api.md":      func(p *page) error { return writeHTTP(p, filepath.Join(root, "httpapi/openapi.yaml")) },
 	} {
 		var p page
 		p.WriteString("<!-- Generated from the code by `make reference`. Do not edit. -->\n")

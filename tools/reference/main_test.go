@@ -56,7 +56,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 		"settings.md": {"| `data-dir` |", "| `ca-file` | no | yes |", "| `path` | yes | no |"},
 		"errors.md":   {"(#idempotency_in_flight) | 409 | yes | no | 6 |", "(#caller_unknown) | 401 |", "### caller_unknown\n\nThe guard"},
 		"metrics.md":  {"| `onced_node_info` | `node` |", "| `onced_gateway_reloads_total` | `result` |", "| `onced_backup_bytes` |"},
-		"http.md":     {"### DELETE /v1/tokens/{name}\n", "| `outcomes[].key` (required) |", "| query `minIndex` |", "| `Onced-Deadline` |"},
+		"api.md":      {"### DELETE /v1/tokens/{name}\n", "| `outcomes[].key` (required) |", "| query `minIndex` |", "| `Onced-Deadline` |"},
 	} {
 		for _, sample := range samples {
 			if !strings.Contains(want[name], sample) {
