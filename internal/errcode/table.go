@@ -61,7 +61,7 @@ var All = []*Entry{
 			"The detail says if a redrive was refused, and why.",
 		Remedy: "Do not run, and do not use a new key. The holder can still commit, and a probe or a retry with redrive may settle the key. " +
 			"Otherwise check whether the effect happened, and record that with onced resolve. " +
-			"onced uncertain lists these keys, and onced key get KEY prints the commands (docs/keys/uncertain.md).",
+			"onced uncertain lists these keys, and onced key get KEY prints the commands (docs/keys/outage.md).",
 	},
 	{
 		Code: idem.CodeCancelled, Exit: ExitConflict,
