@@ -66,6 +66,8 @@ func writeArchive(t *testing.T, dir string) {
 	w.writeSegment(false)
 	w.applyNamespaceCommands()
 	w.writeSegment(true)
+	w.applyRulesOfLevel9()
+	w.writeSegment(true)
 
 	for op, name := range fsmpb.Op_name {
 		if op != 0 && !w.ops[fsmpb.Op(op)] {
@@ -87,6 +89,9 @@ func (w *archiveWriter) applyCommandsBeforeBase() {
 	w.applyTextCommand("order-clear", `op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "{}"`, w.reserve("order-clear", ""))
 	w.applyTextCommand("order-brief", `op: OP_COMMIT namespace: "brief" token: %d outcome_digest: "o"`,
 		w.reserve("order-brief", `namespace: "brief"`))
+	w.applyTextCommand("order-erased", `op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "{}"`,
+		w.reserve("order-erased", `operation: "POST /customers/7"`))
+	w.applyTextCommand("order-erased", `op: OP_REDACT reason: "before the level rises"`)
 	w.reserve("order-across", "")
 	w.rotateEncryptionKey()
 	w.commitEncrypted("order-in-the-base")
@@ -172,6 +177,30 @@ func (w *archiveWriter) applyNamespaceCommands() {
 		w.t.Errorf("the forget removed %d records, want 1", forgot.Removed)
 	}
 	w.reserve("order-running", "")
+}
+
+func (w *archiveWriter) applyRulesOfLevel9() {
+	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "new" `+
+		`policy {max_response_bytes_if_new: 262144 keep_forever_if_new: true ttl_us: 60000000}`)
+	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "new" policy {max_response_bytes: 1048576 caller: "cookie:größe"}`)
+	w.applyTextCommand("order-versioned", `op: OP_COMMIT namespace: "new" token: %d outcome_digest: "o"`,
+		w.reserve("order-versioned", `namespace: "new" digest_version: 1 operation: "POST /customers/7"`))
+	w.applyTextCommand("order-versioned", `op: OP_REDACT namespace: "new" reason: "a person"`)
+
+	refused := w.reserve("order-refused", "")
+	w.applyTextCommand("order-refused", `op: OP_DOUBT token: %d unbound: true`, refused)
+	w.recordStateHash()
+	w.applyTextCommand("order-refused", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED sure: true reason: "a 401"`, refused)
+	w.reserve("00000000-03e8-7000-8000-000000000000", `namespace: "brief"`) // a UUIDv7 of 1970
+
+	w.applyTextCommand("order-longer", `op: OP_COMMIT namespace: "brief" token: %d outcome_digest: "o"`,
+		w.reserve("order-longer", `namespace: "brief"`))
+	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "brief" policy {ttl_us: 3600000000}`)
+	w.now = w.now.Add(10 * time.Minute)
+	w.applyTextCommand("", `op: OP_SWEEP limit: 100`)
+	if _, stays := w.machine.Record("brief", "order-longer"); !stays {
+		w.t.Error("the sweep removed a record whose namespace has a longer ttl by now, want it to stay")
+	}
 }
 
 func (w *archiveWriter) reserve(key, fields string) (token uint64) {
