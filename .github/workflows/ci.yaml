@@ -38,6 +38,13 @@ jobs:
         with:
           distribution: temurin
           java-version: 25
+      # The runner's own Maven is too old for the clients, so it only fetches this one.
+      - working-directory: ${{ runner.temp }}
+        env:
+          MAVEN_VERSION: 3.10.3
+        run: |
+          mvn -B -q dependency:unpack "-Dartifact=org.apache.maven:apache-maven:$MAVEN_VERSION:tar.gz:bin" "-DoutputDirectory=$PWD"
+          echo "$PWD/apache-maven-$MAVEN_VERSION/bin" >>"$GITHUB_PATH"
       - uses: mamba-org/setup-micromamba@v3
       # As root, because the lanes install packages and make network namespaces.
       - env:
