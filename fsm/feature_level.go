@@ -15,7 +15,7 @@ const Level = 9
 
 // ClosedLevel is the highest level that gains no more rules. An existing cluster
 // rises beyond it only if a person asks for that.
-const ClosedLevel = 8
+const ClosedLevel = 9
 
 // The levels of rules that came without a new operation or field.
 const (

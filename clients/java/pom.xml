@@ -4,7 +4,7 @@
 
   <groupId>io.github.onced</groupId>
   <artifactId>onced-parent</artifactId>
-  <version>0.9.0</version>
+  <version>0.10.0</version>
   <packaging>pom</packaging>
 
   <name>onced for Java</name>

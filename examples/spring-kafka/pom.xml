@@ -21,7 +21,7 @@
     <dependency>
       <groupId>io.github.onced</groupId>
       <artifactId>onced-spring</artifactId>
-      <version>0.9.0</version>
+      <version>0.10.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

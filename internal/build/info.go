@@ -10,7 +10,7 @@ import (
 )
 
 // Release is the newest version in CHANGELOG.md. The clients' packages have it too.
-const Release = "v0.9.0"
+const Release = "v0.10.0"
 
 // version is for builds outside a Git clone, where the Go tool does not know it:
 // -ldflags "-X github.com/onced/onced/internal/build.version=v1.2.3".

@@ -318,6 +318,7 @@ func TestREADMEComparisonMatchesTheMeasuredTable(t *testing.T) {
 	const page = "test/system/path/README.md"
 	rangesAndVersions := regexp.MustCompile(` \(\d+–\d+\)| \d+\.\d+\.\d+`)
 	measured := rangesAndVersions.ReplaceAllString(readProse(t, page), "")
+	measured = regexp.MustCompile(`(\| takes no id \|[^|]*\|) \d+ \|`).ReplaceAllString(measured, "$1") // without the orders
 	measuredLabels := strings.NewReplacer("2-second lock", "lock", "permanent key", "claim")
 	thousandsSeparator := regexp.MustCompile(`(\d),(\d)`)
 

@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.github.onced</groupId>
     <artifactId>onced-parent</artifactId>
-    <version>0.9.0</version>
+    <version>0.10.0</version>
   </parent>
 
   <artifactId>onced-spring</artifactId>

@@ -1,2 +1,2 @@
 /** The version of this package. */
-export const version = "0.9.0"; // build.sh takes it from package.json
+export const version = "0.10.0"; // build.sh takes it from package.json

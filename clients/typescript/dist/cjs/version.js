@@ -2,4 +2,4 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.version = void 0;
 /** The version of this package. */
-exports.version = "0.9.0"; // build.sh takes it from package.json
+exports.version = "0.10.0"; // build.sh takes it from package.json

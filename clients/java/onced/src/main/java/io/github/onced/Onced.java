@@ -30,7 +30,7 @@ import java.util.function.Supplier;
  */
 public final class Onced implements AutoCloseable {
     /** The version of this client. */
-    public static final String VERSION = "0.9.0";
+    public static final String VERSION = "0.10.0";
 
     private static final long MAX_SILENCE_MS = 5000; // close stops waiting for a cluster that is silent for this long
     private static final ThreadLocal<Boolean> COMPLETING = ThreadLocal.withInitial(() -> false);
