@@ -12,6 +12,7 @@ from harness.trial import Trial
 from .options import logged
 from .requests import FORM
 
+
 @check("G7", {
     f"{label} with {status} at {path}": (Plan(status, do=do), path)
     for label, do in (("of an SDK", "sdk-error"), ("that an error handler maps", "mapped-error"))
@@ -25,6 +26,7 @@ def rule_b_escaped_error(t: Trial, plan: Plan, path: str) -> None:
     refused(t.send(path=path), 409, "idempotency_uncertain")
     t.ran(1)
 
+
 @check("G12", {
     "GraphQL": ("idempotencyKey", {"body": b'{"query": "mutation", "variables": {"input": {"idempotencyKey": "not-for-the-log"}}}'}),
     "form": ("idempotency_token", {"body": b"amount=10&idempotency_token=not-for-the-log", "media": FORM}),
@@ -36,6 +38,7 @@ def rule_c_warns_of_a_key_in_a_field(t: Trial, name: str, request: dict[str, Any
     t.ran(3)
     eventually(lambda: logged(t, name), f"no warning names {name}")
     equal("warnings, and lines with the key", (logged(t, name), logged(t, "not-for-the-log")), (1, 0))
+
 
 @check("G4")
 def rule_d_a_null_in_a_body_counts(t: Trial) -> None:
