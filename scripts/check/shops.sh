@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests the recipes of docs/gateway/checkout.md: with Medusa, Vendure, a small REST service, and
-# django-oscar, Rails and Laravel in Chromium. It installs the applications, Chromium and PostgreSQL.
+# Tests the recipes of docs/gateway/checkout.md and examples/shops/README.md: with Medusa, Vendure, a small REST
+# service, and django-oscar, Rails and Laravel in Chromium. It installs the applications, Chromium and PostgreSQL.
 # Usage: scripts/check/shops.sh [FLAGS OF GO TEST]     such as -run TestVendureCheckoutChargesOnce -v
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."

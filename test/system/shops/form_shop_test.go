@@ -62,7 +62,7 @@ func startFormShop(t *testing.T, framework formFramework) *formShop {
 	s.writeFile(t, "storage/framework/empty", "")
 	s.writeFile(t, "bootstrap/cache/empty", "")
 
-	printed := checkoutPageSection(t, s.name).FirstBlock(s.language)
+	printed := printedSection(t, s.name).FirstBlock(s.language)
 	texts := fileNameComment.Split(printed, -1)[1:]
 	for i, comment := range fileNameComment.FindAllStringSubmatch(printed, -1) {
 		s.writeFile(t, comment[1], s.prologue+texts[i])

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,7 +34,7 @@ func TestEachRecipeCanBeAppendedToTheGeneratedFile(t *testing.T) {
 	}
 
 	recipes := 0
-	for _, block := range manual.Read(t, "../../../docs/gateway/checkout.md").Blocks() {
+	for _, block := range slices.Concat(manual.Read(t, checkoutPage).Blocks(), manual.Read(t, singleShopsPage).Blocks()) {
 		if block.Info != "toml" {
 			continue
 		}

@@ -1,6 +1,6 @@
-// Package shops tests the recipes of docs/gateway/checkout.md as they are printed, and counts the
-// charges at a mock provider. The tests with real applications have the tag long, and
-// scripts/check/shops.sh runs them.
+// Package shops tests the recipes of docs/gateway/checkout.md and examples/shops/README.md as they
+// are printed, and counts the charges at a mock provider. The tests with real applications have the
+// tag long, and scripts/check/shops.sh runs them.
 package shops
 
 import (
@@ -20,16 +20,25 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-const documentedGatewayURL = "http://127.0.0.1:4780"
+const (
+	documentedGatewayURL = "http://127.0.0.1:4780"
+
+	checkoutPage    = "../../../docs/gateway/checkout.md"
+	singleShopsPage = "../../../examples/shops/README.md"
+)
 
 var (
 	upstreamLinePattern = regexp.MustCompile(`(?m)^upstream = ".*"`)
 	parkedCallsPattern  = regexp.MustCompile(`(?m)^onced_parked_calls [1-9]`)
 )
 
-func checkoutPageSection(t *testing.T, heading string) manual.Page {
+// printedSection returns the section with this heading, from whichever of the two pages has it.
+func printedSection(t *testing.T, heading string) manual.Page {
 	t.Helper()
-	return manual.Read(t, "../../../docs/gateway/checkout.md").Section(heading)
+	if page := manual.Read(t, singleShopsPage); slices.Contains(page.Headings(), heading) {
+		return page.Section(heading)
+	}
+	return manual.Read(t, checkoutPage).Section(heading)
 }
 
 // recipeGateway is a gateway with one of the page's recipes, and its cluster.
@@ -48,14 +57,14 @@ func startGateway(t *testing.T, heading, upstream string, edits ...string) *reci
 	endpoints := strings.Join(g.endpoints, ",")
 	g.env = []string{"PATH=" + filepath.Dir(nodetest.BuildOnced(t)) + ":" + os.Getenv("PATH"), "ONCED_ENDPOINTS=" + endpoints}
 
-	recipe := replaceEach(t, checkoutPageSection(t, heading).Blocks()[0].Text, edits...)
+	recipe := replaceEach(t, printedSection(t, heading).Blocks()[0].Text, edits...)
 	recipe = upstreamLinePattern.ReplaceAllLiteralString(recipe, `upstream = "`+upstream+`"`)
 	config := filepath.Join(t.TempDir(), "gateway.toml")
 	if err := os.WriteFile(config, []byte(recipe), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	setup, flags, found := strings.Cut(checkoutPageSection(t, "Start the gateway").ShellBlocks()[0], "onced gateway ")
+	setup, flags, found := strings.Cut(printedSection(t, "Start the gateway").ShellBlocks()[0], "onced gateway ")
 	if !found {
 		t.Fatal("the page starts no gateway")
 	}
@@ -107,7 +116,7 @@ func (g *recipeGateway) shellCommand(t *testing.T, script string, env ...string)
 // runRunbook runs the operator's commands under a heading of the page, for one key.
 func (g *recipeGateway) runRunbook(t *testing.T, heading, key string) (output string, err error) {
 	t.Helper()
-	out, err := g.shellCommand(t, checkoutPageSection(t, heading).ShellBlocks()[0], "KEY="+key).CombinedOutput()
+	out, err := g.shellCommand(t, printedSection(t, heading).ShellBlocks()[0], "KEY="+key).CombinedOutput()
 	return string(out), err
 }
 
@@ -122,7 +131,7 @@ func (g *recipeGateway) mustRunRunbook(t *testing.T, heading, key string) {
 func (g *recipeGateway) resolveAsNotCharged(t *testing.T, key string) {
 	t.Helper()
 	const verdict = "--verdict not_applied --unbound"
-	page := checkoutPageSection(t, "An uncertain payment")
+	page := printedSection(t, "An uncertain payment")
 	if !strings.Contains(page.Prose(), verdict) || !strings.Contains(page.Prose(), "--sure") {
 		t.Fatal("the page does not have", verdict, "and --sure")
 	}
@@ -166,7 +175,7 @@ type inFlightPayment struct {
 // startPayment sends the request. edits are pairs of a printed text and its replacement.
 func (p payingCustomer) startPayment(t *testing.T, edits ...string) *inFlightPayment {
 	t.Helper()
-	line := replaceEach(t, checkoutPageSection(t, p.heading).ShellBlocks()[0], append([]string{documentedGatewayURL, p.url}, edits...)...)
+	line := replaceEach(t, printedSection(t, p.heading).ShellBlocks()[0], append([]string{documentedGatewayURL, p.url}, edits...)...)
 	sent := &inFlightPayment{curl: p.gateway.shellCommand(t, "exec "+line, "SESSION="+p.session, "ORDER="+p.order)}
 	sent.curl.Stdout, sent.curl.Stderr = &sent.stdout, &sent.stderr
 	if err := sent.curl.Start(); err != nil {

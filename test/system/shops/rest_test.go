@@ -266,7 +266,7 @@ func TestRESTRecipeAdaptsToOtherPaths(t *testing.T) {
 
 func TestRESTRecipeChargesEachPartialPaymentOnce(t *testing.T) {
 	const numbered = `key = ["join:body:/order + body:/payment"]`
-	if !strings.Contains(checkoutPageSection(t, "Limits").Prose(), numbered) {
+	if !strings.Contains(printedSection(t, "Limits").Prose(), numbered) {
 		t.Fatal("the page does not have", numbered)
 	}
 	provider := startProvider(t)

@@ -1,4 +1,4 @@
-// A payment plugin that reports each outcome as docs/gateway/checkout.md asks.
+// A payment plugin that reports each outcome as examples/shops/README.md asks.
 const { randomUUID } = require("node:crypto");
 const { AbstractPaymentProvider, MedusaError, ModuleProvider, Modules } = require("@medusajs/framework/utils");
 

@@ -1,5 +1,5 @@
 # A Rails shop with the defaults of production. The test copies this folder, and adds the files
-# that docs/gateway/checkout.md prints.
+# that examples/shops/README.md prints.
 #
 # Usage: ruby shop.rb PORT DATABASE_URL PROVIDER_URL
 

@@ -1,6 +1,6 @@
 <?php
 // A Laravel shop with the middleware of a new application. The test copies the folder above, and
-// adds the files that docs/gateway/checkout.md prints.
+// adds the files that examples/shops/README.md prints.
 //
 // Usage: DATABASE_URL=... PROVIDER_URL=... php -S ADDRESS -t public
 
