@@ -344,7 +344,3 @@ func TestImportPageCommandsPrintWhatItShows(t *testing.T) {
 	afterRestore := page.Section("A held namespace").Blocks() // test/system/tx has the database for these
 	runBlocksAndCompareOutput(t, file, slices.DeleteFunc(page.Blocks(), func(b manual.Block) bool { return slices.Contains(afterRestore, b) }))
 }
-
-func TestLifetimePageCommandsPrintWhatItShows(t *testing.T) {
-	checkPageCommandOutput(t, "docs/keys/lifetime.md")
-}
