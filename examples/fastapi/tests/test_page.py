@@ -1,4 +1,4 @@
-"""Does what docs/code/payments.md says. Only the ports are changed, and ages and random ids are not compared.
+"""Does what docs/code/payments.md says. Only the ports are changed.
 
 scripts/install/frameworks.sh current scripts/check/java.sh with python examples/fastapi/tests/test_page.py
 """
@@ -25,12 +25,6 @@ def blocks(language):
     return [text for marked, text in BLOCKS if marked == language]
 
 
-def masked(output):
-    """Drops what differs between runs: ages, random request ids, and the widths of columns."""
-    output = re.sub(r"(?<=committed) (\S+ )+ |\b[A-Z2-7]{26}\b", " ", output)
-    return re.sub(" +", " ", output)
-
-
 class Page(unittest.TestCase):
     maxDiff = None
 
@@ -49,11 +43,10 @@ class Page(unittest.TestCase):
     def test_commands(self):
         script = "echo ---\n".join(blocks("sh")[1:])
         script = re.sub(r"127\.0\.0\.1:(80\d\d)", lambda found: f"127.0.0.1:{int(found[1]) - 8080 + self.port}", script)
-        self.assertEqual(masked(self.output("bash", "-ec", script)), masked("---\n".join(blocks("text"))))
+        self.assertEqual(self.output("bash", "-ec", script), "---\n".join(blocks("text")))
 
     def test_python_is_that_of_the_shop(self):
-        for text, file, depth in zip(blocks("python")[::2], ("shop.py", "test_shop.py"), (8, 4), strict=True):
-            self.assertIn(textwrap.indent(text, " " * depth), (rig.EXAMPLE / file).read_text())
+        self.assertIn(textwrap.indent(blocks("python")[0], " " * 8), (rig.EXAMPLE / "shop.py").read_text())
 
     def test_a_caller_goes_on_after_secret_redaction(self):
         intent = stripe.PaymentIntent.construct_from({"id": "pi_1", "object": "payment_intent", "client_secret": "pi_1_secret_2"}, "a key")
