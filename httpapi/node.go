@@ -8,7 +8,7 @@ import (
 )
 
 // Node is all that the HTTP server needs of a node of the cluster. It is declared here so that this
-// package does not depend on how the nodes agree. cluster.Node and memnode.Node implement it.
+// package does not depend on how the nodes agree. cluster.Node, memnode.Node and the tests' fakeNode implement it.
 type Node interface {
 	// ProposeForCaller has the commands decided together, in order, before the deadline of ctx. The
 	// leader refuses those whose basis is outdated. An error is an *idem.Error: CodeUnavailable,

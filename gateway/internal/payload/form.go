@@ -89,7 +89,7 @@ func (f formField) pathInEmbeddedJSON(path []string) (rest []string, ok bool) {
 	return rest, rest != nil && isJSONObjectOrArray([]byte(f.value))
 }
 
-// ValueAtPointer returns the value that pointer points to, as JSON. Different values are refused,
+// valueAtPointer returns the value that pointer points to, as JSON. Different values are refused,
 // because services do not agree on which one counts.
 func (fields formFields) valueAtPointer(pointer string) (found jsontext.Value, ok bool, refused *idem.Error) {
 	path := SplitJSONPointer(pointer)

@@ -77,7 +77,7 @@ var rpcCodes = []rpcCode{
 	{"unauthenticated", 401},
 }
 
-// GatherFacts returns the facts of a response with HTTP status 200.
+// gatherResponseFacts returns the facts of a response with HTTP status 200.
 func (p rpcProtocol) gatherResponseFacts(response *recording.Captured, trailers http.Header) Facts {
 	status, messages := cmp.Or(trailers.Get("Grpc-Status"), response.Sent.Get("Grpc-Status")), response.Size > 0
 	if p != nativeGRPC && messages {

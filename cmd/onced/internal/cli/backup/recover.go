@@ -157,7 +157,7 @@ type restoreOrRecoverFlags struct {
 	checker                   server.RestoreChecker
 }
 
-// AddFlags adds these flags and the settings of server to cmd, so that the same file,
+// addFlags adds these flags and the settings of server to cmd, so that the same file,
 // environment and flags start the node afterwards. The help lists only the settings in shown.
 func (f *restoreOrRecoverFlags) addFlags(cmd *cobra.Command, shown ...string) {
 	settings.AddFlags(cmd, server.Settings)

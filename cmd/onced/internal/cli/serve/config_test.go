@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/server"
 )
 
-// LoadNode runs Load as server does, on a command line of its own.
+// loadServerSettings runs Load as server does, on a command line of its own.
 func loadServerSettings(t *testing.T, fileText string, environ, args []string) (map[string]string, []string, error) {
 	t.Helper()
 	path := ""

@@ -235,7 +235,7 @@ func (g *gatewayInit) refuseTakenTokenName() error {
 	return err
 }
 
-// FetchNamespace returns nil if the namespace is missing. The read is strong, because a node that is behind
+// fetchNamespace returns nil if the namespace is missing. The read is strong, because a node that is behind
 // would report a missing namespace, and createNamespace would then change the existing one.
 func (g *gatewayInit) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
 	var ns idem.Namespace
