@@ -174,8 +174,8 @@ class TransactionEventsTest {
 
     @BeforeAll
     static void start() {
-        URI server = URI.create(
-                Objects.requireNonNull(System.getenv("ONCED_TEST_POSTGRES"), "run this under scripts/install/postgres.sh"));
+        URI server = URI.create(Objects.requireNonNull(
+                System.getenv("ONCED_TEST_POSTGRES"), "run this under scripts/install/postgres.sh"));
         database = new DriverManagerDataSource("jdbc:postgresql://" + server.getHost() + ":" + server.getPort()
                 + server.getPath() + "?user=" + server.getUserInfo() + "&currentSchema=events");
         jdbc = new JdbcTemplate(database);

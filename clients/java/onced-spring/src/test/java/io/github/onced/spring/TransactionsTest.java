@@ -174,8 +174,8 @@ class TransactionsTest {
 
     @BeforeAll
     static void start() {
-        URI server = URI.create(
-                Objects.requireNonNull(System.getenv("ONCED_TEST_POSTGRES"), "run this under scripts/install/postgres.sh"));
+        URI server = URI.create(Objects.requireNonNull(
+                System.getenv("ONCED_TEST_POSTGRES"), "run this under scripts/install/postgres.sh"));
         url = "jdbc:postgresql://" + server.getHost() + ":" + server.getPort() + server.getPath() + "?user="
                 + server.getUserInfo() + "&currentSchema=springtx";
         outside = new JdbcTemplate(new DriverManagerDataSource(url));
