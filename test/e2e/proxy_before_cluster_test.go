@@ -275,11 +275,10 @@ func checkHAProxySettings(t *testing.T, c *nodetest.Cluster) {
 	p = newProxyBeforeCluster(t, c)
 	p.expectHungNodeToBeAvoided(func() { p.startHAProxy(settings) })
 
-	checkingEvery := func(interval string) string {
-		return manual.ReplaceExample(t, settings, "default-server check", "default-server check inter "+interval)
-	}
-	newProxyBeforeCluster(t, c).expectHAProxyToPreferReadyNodes(checkingEvery("100ms"))
-	newProxyBeforeCluster(t, c).expectHAProxyToMoveOnlyUnsentRequests(checkingEvery("1h"))
+	// A shorter interval would save seconds, but it is also the checks' timeout, which a busy machine then misses.
+	newProxyBeforeCluster(t, c).expectHAProxyToPreferReadyNodes(settings)
+	newProxyBeforeCluster(t, c).expectHAProxyToMoveOnlyUnsentRequests(
+		manual.ReplaceExample(t, settings, "default-server check", "default-server check inter 1h"))
 }
 
 func (p *proxyBeforeCluster) expectHAProxyToPreferReadyNodes(settings string) {
