@@ -25,6 +25,8 @@ type Standing struct {
 	Former    []Member // of the newest ancestor; only the directory that was restored or recovered has them
 	Progress  uint64   // the last log entry of a node that responds; 0: it does not say
 	Refused   string   // why a node responds but reports nothing; then only NodeID is set
+	// AlwaysAlone means that the directory's cluster was founded with this node alone, and never had another.
+	AlwaysAlone bool
 }
 
 // StandingOf reads the standing of a data directory. That of an empty one is zero.
@@ -40,6 +42,8 @@ func StandingOf(dataDir string) (Standing, error) {
 		Members:   id.Members,
 		Ancestors: strings.Fields(id.RestoredFrom),
 		Former:    id.FormerMembers,
+		AlwaysAlone: id.Initialised && len(id.Members) == 1 && id.IsMember(id.NodeID) &&
+			len(id.Instances) == 1 && id.RestoredFrom == "",
 	}, err
 }
 

@@ -46,6 +46,9 @@ func (c *Config) refuseUnsafeStart(ctx context.Context, certificates *pki.Source
 		if err := c.refuseSelfAtOldAddress(ctx, certificates, own); err != nil {
 			return err
 		}
+		if err := c.refuseDataOfAnotherCluster(ctx, certificates, own); err != nil {
+			return err
+		}
 		return c.refuseIfPeerWasRestoredToo(ctx, certificates, own)
 	case c.newCluster || c.joinToken != "":
 		return nil
