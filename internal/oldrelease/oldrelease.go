@@ -23,7 +23,7 @@ func Check(dir string) error {
 	case HasOldData(dir):
 		return fmt.Errorf("%s has data of release e7d9c7e, which must be converted first; nothing was changed. "+
 			"Stop all nodes, and run in a clone of onced, with the directories of all: "+
-			"scripts/migrate.sh DIR... (docs/run/upgrade.md)", dir)
+			"scripts/migrate.sh DIR... (tools/migrate/README.md)", dir)
 	}
 	return nil
 }
