@@ -23,7 +23,7 @@ import (
 // has the namespace "default", the attempt "a", and the key and fencing token of the latest claim.
 // The first key is "k". In the field redacted, "9 bytes" stands for a text of that length.
 var ruleScenarios = slices.Concat(
-	keyScenarios, redriveScenarios, fingerprintScenarios, expiryScenarios, holdScenarios,
+	keyScenarios, redriveScenarios, fingerprintScenarios, expiryScenarios, keptKeyScenarios, holdScenarios,
 	quotaScenarios, namespaceScenarios, clusterScenarios, limitScenarios,
 )
 
@@ -103,7 +103,12 @@ var keyScenarios = []string{
 		counts{namespace:"default" key:["k"|"none"] token:<start[|+1us]> count:[0|2] last_us:<start+[0s|5s]>}}`,
 	`REPLAYS replays{node_id:[""|"n"] sequence:[0|1] counts{namespace:"none" count:1}}`,
 
+	// The version of the digests, and a doubt that asks to unbind the key.
+	rerun + `RESERVE digest_version:[0|2]; [RELEASE [|unbound:true]|at 2s|COMMIT; at 15s];` + retry + `digest_version:[0|2] [|request_digest:"other"]`,
+	`[RESERVE|` + claimEffect + `]; DOUBT unbound:true; [|DOUBT]; at 2s;` + notApplied + `[|all_attempts:true];` + retry + `request_digest:"other"`,
+
 	// Keys under a former caller rule.
+	claimEffect + `probe:"one";` + changeRule + `[RELEASE|at 2s];` + retryEffect + `key:"new" former_keys:"k" probe:["one"|"two"]`,
 	`RESERVE caller_epoch:[0|1|2]; NAMESPACE_PUT;` + changeRule + `RESERVE key:"new" caller_epoch:[1|2]`,
 	rerun + `RESERVE key_born_us:<start>; [|COMMIT|RELEASE];` + changeRule + `[|RESERVE key:"new"; [|RELEASE]]; at 2s;
 		[` + retry + `|ABANDON] key:"new" former_keys:"none" former_keys:"k"`,
@@ -154,6 +159,7 @@ var expiryScenarios = []string{
 	rerun + `RESERVE key_born_us:<start+24h+20s~>; COMMIT;` + noRerun + `at 20s; SWEEP`,
 	`[|NAMESPACE_PUT policy{retention_us:<1s>};|` + rerun + `] RESERVE key_born_us:<[0s|start+1s|start+2s|start+8760h]~>`,
 	`RESERVE key:"00000000-0000-7000-8000-000000000000"`,
+	`CANCEL key_born_us:<start>; at 20s; SWEEP; RESERVE key:"other" key_born_us:<1609459200s~>`,
 	`RESERVE ttl_us:<1m>; COMMIT; at 1s; CANCEL key:"other"; at 30s; SWEEP; at 2m; SWEEP`,
 
 	// The limit of a sweep, the order of namespaces, and records that the same entry uses.
@@ -176,6 +182,37 @@ var expiryScenarios = []string{
 	`[|RESERVE; [|COMMIT|RELEASE]];` + retry + `lacks_encryption_key:true`,
 }
 
+var keptKeyScenarios = []string{
+	// What a new namespace gets.
+	`NAMESPACE_PUT namespace:["default"|"n"] policy{keep_forever_if_new:true
+		[|keep_forever:false|rerun_on_expired:true|rerun_on_lease_expiry:true|preset:"gateway"]}`,
+	`NAMESPACE_PUT namespace:["default"|"n"] policy{max_response_bytes_if_new:[-1|5|1048577] [|max_response_bytes:7]}`,
+
+	// Forgetting one key, and those before a time. The horizon rises with them.
+	anyState + `FORGET;` + retry,
+	`FORGET [namespace:"none"|key:""|before_us:1]`,
+	keepForever + `RESERVE; COMMIT; at 20s~; FORGET`,
+	keepForever + `RESERVE [|key_born_us:<start+1s>]; COMMIT; at [20s|48h]; [|SWEEP]; FORGET; RESERVE key:"other" key_born_us:<start+[1s|10s|24h]~>`,
+	keepForever + `3 times CANCEL key:"#"; at 20s; [|SWEEP]; FORGET key:"" before_us:<start~> [|from_key:"1"] limit:[0|2]`,
+	keepForever + `2 times CANCEL key:"#"; at 20s; FORGET key:"" before_us:<start+1s> limit:1;
+		at 80s~; FORGET key:"" before_us:<start+[1s|2s]> [|actor:"ann"|reason:"why"|credential:"ops"]`,
+
+	// Kept keys and quotas, also if they were kept at a lower level.
+	keepForever + `3 times CANCEL key:"#"; at 20s; SWEEP; LEVEL level:9; [|SWEEP limit:2; [|FORGET key:["0"|"2"]]; SWEEP limit:2];
+		NAMESPACE_PUT policy{[max_records:1|max_bytes:1028]}; RESERVE key:"k"; RESERVE key:"l"`,
+	`NAMESPACE_PUT namespace:"n" policy{ttl_us:<10s> retention_us:<10s> keep_forever:true};` + keepForever +
+		`2 times CANCEL key:"#" & 2 times CANCEL namespace:"n" key:"#"; at 20s; SWEEP; LEVEL level:9; 3 times SWEEP limit:[1|2]`,
+
+	// A longer ttl or retention covers stored keys.
+	`RESERVE; [COMMIT|RELEASE|RELEASE; CANCEL]; at 1s; NAMESPACE_PUT policy{[ttl_us|retention_us]:<[5s|20s]>}; at [20s|30s~]; [SWEEP|FORGET]`,
+	`NAMESPACE_PUT policy{ttl_us:<20s>}; at [0s|1us]; RESERVE ttl_us:<10s>; COMMIT; at 20s; SWEEP`,
+
+	// A redaction covers what is kept, also if it came at a lower level.
+	keepForever + `RESERVE operation:"pay" correlation_id:"one"; [` + commit + `|COMMIT]; [REDACT; at 20s; SWEEP|at 20s; SWEEP; REDACT];
+		LEVEL level:9; REDACT`,
+	`RESERVE;` + commit + `; REDACT; [|at 20s; SWEEP; RESERVE; COMMIT]; LEVEL level:9`,
+}
+
 var holdScenarios = []string{
 	anyState + `restore; [RESERVE|EXTEND|CANCEL|ABANDON|` + importAnything + `]`,
 	`[|NAMESPACE_HOLD reason:"why"]; at 1s; NAMESPACE_[HOLD|OPEN] attempt_id:"call" expected_version:[0|2|3]; RESERVE`,
@@ -183,6 +220,7 @@ var holdScenarios = []string{
 
 	// Only a creation time passes a hold, and that of the record counts.
 	`[|` + rerun + `] [NAMESPACE_HOLD|restore; at 1s; TICK]; at 5s; RESERVE key_born_us:<start+[2s|3s|7s]~>`,
+	`NAMESPACE_PUT policy{birth_lead_us:<24h[-1us|]>}; NAMESPACE_HOLD; at 25h; RESERVE key_born_us:<start+25h>`,
 	`NAMESPACE_HOLD; at 5s; [CANCEL|` + claimTrade + `] key_born_us:<start+[0s|5s]>`,
 	`RESERVE [|key_born_us:<start>]; [RELEASE|COMMIT]; restore; TICK; at [5s|25s]; [` + retry + `|CANCEL] key_born_us:<start+[0s|5s]>`,
 	`NAMESPACE_HOLD; at 5s; RESERVE key_born_us:<start+5s>; [RELEASE|COMMIT]; at [6s|30s]; [` + retry + `|CANCEL]`,
@@ -225,7 +263,8 @@ var namespaceScenarios = []string{
 	`2 times NAMESPACE_PUT namespace:["default"|"n"|"N"] [|attempt_id:"call"] expected_version:[0|1|2] policy{preset:["gateway"|"none"]}`,
 	`NAMESPACE_PUT policy{[[ttl_us|lease_us|birth_lead_us]:<1ms~>|[retention_us|fingerprint_window_us]:<0s~>|max_lease_us:<1s~>|lease_us:<1h~>
 		|[ttl_us|retention_us|max_lease_us]:<8760h~>|[fingerprint_window_us|birth_lead_us]:<24h~>
-		|max_response_bytes:[-1|0|262144|262145]|[max_records|max_bytes]:-1|redact:false|caller:"` + strings.Repeat("x", 512) + `[|x]"]}`,
+		|max_response_bytes:[-1|0|262144|262145|1048576|1048577]|[max_records|max_bytes]:-1|redact:false|caller:"é"
+		|caller:"` + strings.Repeat("x", 512) + `[|x]"]}`,
 	`[|` + keepForever + `] NAMESPACE_PUT policy{[|keep_forever:true] [preset:"strict"|rerun_on_expired:true|rerun_on_lease_expiry:true]}`,
 	`CANCEL key:"1"; NAMESPACE_PUT policy{caller:"2"}; CANCEL key:"2"; NAMESPACE_PUT policy{caller:"3"}; at 1s; CANCEL key:"3";
 		NAMESPACE_PUT policy{caller:"4"}; CANCEL key:"4"; NAMESPACE_PUT policy{caller:"5"}; [|CANCEL key:"5"];` + changeRule + `at 20s; SWEEP`,

@@ -57,6 +57,7 @@ func TestReleaseLogFixtureReachesEveryLevel(t *testing.T) {
 	write(5, level5EntryGenerator(t))
 	write(6, level6EntryGenerator(t))
 	write(7, level7EntryGenerator(t))
+	write(9, level9EntryGenerator(t))
 
 	if file := os.Getenv("LOG_FILE"); file != "" {
 		if err := os.WriteFile(file, out, 0o644); err != nil {
@@ -218,6 +219,45 @@ func level7EntryGenerator(t *testing.T) func(*rand.Rand, *testMachine) *Entry {
 				r.Token, rnd.IntN(3) > 0, index > 155 && rnd.IntN(3) > 0)
 		default:
 			text = fmt.Sprintf(`op: OP_%s token: %d outcome_digest: %q`, pick("COMMIT", "COMMIT", "FAIL", "RELEASE"), r.Token, pick(digestA, digestA, digestB))
+		}
+		return entryFromCommandText(t, tm, key, text)
+	}
+}
+
+// level9EntryGenerator keeps, redacts and forgets keys under a retention that grows, with claims of two digest
+// versions. The log rises to that level when it has kept keys of level 8.
+func level9EntryGenerator(t *testing.T) func(*rand.Rand, *testMachine) *Entry {
+	return func(rnd *rand.Rand, tm *testMachine) *Entry {
+		tm.advanceClock(time.Duration(rnd.Int64N(int64(3 * time.Second))))
+		index := tm.m.Index()
+		key, oldKey := fmt.Sprint("order-", index/10), fmt.Sprint("order-", rnd.Uint64N(1+index/10))
+		r, known := tm.m.Record("default", key)
+		risen := tm.m.Level() == 9
+
+		text := fmt.Sprintf(`op: OP_RESERVE attempt_id: "%d" caller_epoch: 1 lease_us: 1000000 operation: "pay" correlation_id: "trace"`, rnd.Uint32())
+		switch n := rnd.IntN(20); {
+		case index == 0 || index == 255:
+			text = fmt.Sprint("op: OP_LEVEL level: ", 8+index/255)
+		case index == 1 || index == 400:
+			text = fmt.Sprintf("op: OP_NAMESPACE_PUT policy {ttl_us: %d retention_us: %[1]d keep_forever: true}", 20_000_000+100_000*index)
+		case index%25 == 0:
+			text = "op: OP_SWEEP limit: 10"
+		case risen && index%110 == 0:
+			key, text = "", fmt.Sprintf(`op: OP_FORGET before_us: %d from_key: %q limit: 5`, tm.now, oldKey)
+		case risen && n == 0:
+			key, text = oldKey, "op: OP_FORGET"
+		case n == 1:
+			key, text = oldKey, `op: OP_REDACT reason: "a name"`
+		case !known || n < 9:
+			if risen {
+				text += fmt.Sprint(" digest_version: ", rnd.IntN(3))
+			}
+		case n < 12:
+			text = fmt.Sprintf(`op: OP_DOUBT token: %d unbound: %t`, r.Token, risen)
+		case n < 15:
+			text = fmt.Sprintf(`op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED sure: true reason: "declined"`, r.Token)
+		default:
+			text = fmt.Sprintf(`op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "0123456789"`, r.Token)
 		}
 		return entryFromCommandText(t, tm, key, text)
 	}

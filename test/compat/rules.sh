@@ -2,7 +2,7 @@
 # Has a release decide the scenarios of fsm/pinned_rules_scenarios_test.go and some seeded logs, and
 # saves its results and state hashes as fsm/testdata/rules_COMMIT.log.gz. Only the scenarios and their
 # writer come from this tree, so running it again cannot hide a changed rule.
-# Usage: test/compat/rules.sh COMMIT     a commit of releases.txt, from 0.7.0 on
+# Usage: test/compat/rules.sh COMMIT     a commit of releases.txt that knows every field of the scenarios
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
