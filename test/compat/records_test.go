@@ -119,15 +119,26 @@ func (d *deployment) storeDataOfEveryKind(seen *dataShownByRelease) {
 	finish("doubt", "key-unbound", `,"reason":"timed out"`)
 	d.settle("resolve", "key-unbound", seen.Tokens["key-unbound"], `,"verdict":"not_applied","sure":true,"unbound":true,`+who)
 	d.makeKeysKeptForever()
+
+	if d.release.isAtLeast("0.10.0") {
+		finish("doubt", "key-unbound-doubt", `,"reason":"refused","unbound":true`)
+		d.mustCall("POST", keptPath+"redact", `{"key":"key-erased",`+who+`}`)
+		d.mustCall("POST", keptPath+"forget", `{"key":"key-forgotten",`+who+`}`)
+		d.mustCall("PUT", "namespaces/large", `{"maxResponseBytes":1048576}`)
+		token := d.mustCall("POST", "namespaces/large/reserve", `{"key":"key-large"}`)["token"]
+		d.mustCall("POST", "namespaces/large/commit", fmt.Sprintf(`{"key":"key-large","token":%q,"response":%q}`, token, strings.Repeat("x ", 150_000)))
+	}
 }
 
-// makeKeysKeptForever stores an outcome and a cancellation that a sweep has kept for ever.
+// makeKeysKeptForever stores outcomes and a cancellation that a sweep has kept for ever.
 func (d *deployment) makeKeysKeptForever() {
 	d.mustCall("PUT", "namespaces/kept", `{"ttl":"1ms","retention":"0s","keepForever":true}`)
-	token := d.mustCall("POST", keptPath+"reserve", `{"key":"key-paid",`+payRequest+`}`)["token"]
-	d.mustCall("POST", keptPath+"commit", fmt.Sprintf(`{"key":"key-paid","token":%q%s}`, token, payOutcome))
+	for _, key := range []string{"key-erased", "key-forgotten", "key-paid"} {
+		token := d.mustCall("POST", keptPath+"reserve", fmt.Sprintf(`{"key":%q,%s}`, key, payRequest))["token"]
+		d.mustCall("POST", keptPath+"commit", fmt.Sprintf(`{"key":%q,"token":%q%s}`, key, token, payOutcome))
+	}
 	d.mustCall("POST", keptPath+"cancel", `{"key":"key-withdrawn","reason":"withdrawn"}`)
-	nodetest.Eventually(d.t, "a sweep has kept both keys", func() bool {
+	nodetest.Eventually(d.t, "a sweep has kept the latest keys", func() bool {
 		d.mustCall("POST", "sweep", `{}`)
 		paid, withdrawn := d.mustCall("GET", keptPath+"records/key-paid", ""), d.mustCall("GET", keptPath+"records/key-withdrawn", "")
 		return paid["retainedUntil"] == nil && withdrawn["retainedUntil"] == nil
@@ -247,6 +258,10 @@ func (d *deployment) assertRecordsUsable(seen *dataShownByRelease) {
 	}
 	if d.release.isAtLeast("0.5.0") {
 		d.assertKeptAndUnboundKeys()
+	}
+	if d.release.isAtLeast("0.10.0") {
+		d.settle("resolve", "key-unbound-doubt", seen.Tokens["key-unbound-doubt"], `,"verdict":"not_applied","sure":true,"reason":"declined","actor":"operator"`)
+		d.mustCall("POST", payPath+"reserve", `{"key":"key-unbound-doubt","operation":"charge","request":"another card"}`)
 	}
 
 	expect("key-cancelled", idem.CodeCancelled)
