@@ -158,8 +158,8 @@ func TestInterNodePortRefusesUnauthenticatedPeers(t *testing.T) {
 		}
 	}
 
-	m.awaitBackups() // each costs a line and a log entry
-	before := m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; onced node ls | grep leader")
+	m.awaitBackups() // each costs a line
+	before := m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; onced node ls | grep ^leader")
 	log := &m.proc[0].Stderr
 	for _, x := range []struct{ cert, want string }{
 		{"", "no certificate was presented"},
@@ -195,7 +195,7 @@ func TestInterNodePortRefusesUnauthenticatedPeers(t *testing.T) {
 		}
 	}
 
-	if after := m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; onced node ls | grep leader"); after != before {
-		t.Errorf("refused peers changed the leader's line in node ls to %s, want %s", after, before)
+	if after := m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; onced node ls | grep ^leader"); after != before {
+		t.Errorf("refused peers changed the leader or its term to %s, want %s", after, before)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -297,8 +298,8 @@ func TestReplaysAreCounted(t *testing.T) {
 	}
 }
 
-// TestReservesBehindAStalledLogAreBatched: commands that arrive while the log is stalled are batched, so that 64
-// reserves cost at most two entries.
+// TestReservesBehindAStalledLogAreBatched: commands that arrive while the log is stalled are batched, so that one
+// entry takes all that wait. Several may be under way before it, because busy nodes count as distant.
 func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 	t.Parallel()
 	// A leader that puts up with silent followers for 1.5 s.
@@ -306,8 +307,8 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 
 	for try := 1; ; try++ {
 		leader := c.awaitLeader()
-		before := c.requireResponseStatus(201, c.callOperation(leader, "default", "reserve",
-			map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).logIndex()
+		c.requireResponseStatus(201, c.callOperation(leader, "default", "reserve",
+			map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)}))
 		commands := c.metric(leader, "onced_log_commands_total")
 		term := c.metric(leader, "onced_term")
 
@@ -326,7 +327,6 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 			})
 		}
 
-		// One entry is under way with what came first; the others wait behind it.
 		nodetest.Eventually(t, "64 reserves are under way", func() bool {
 			return c.metric(leader, "onced_log_commands_total")-commands+c.metric(leader, "onced_waiting_commands") >= 64 ||
 				c.metric(leader, "onced_leader") == 0
@@ -342,23 +342,16 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 			continue
 		}
 
-		highest, indexes := uint64(0), map[uint64]int{}
+		indexes := map[uint64]int{}
 		for k, a := range answers {
 			if a.status != 201 || a.Attempt != 1 {
 				t.Errorf("reserve %d behind a stalled log: got %s, want 201 with attempt 1", k, a)
 			}
-			highest = max(highest, a.logIndex())
 			indexes[a.logIndex()]++
 		}
-		t.Logf("64 reserves at %v, before them %d", indexes, before)
-
-		// The leader's own sweep may have added an entry. Then try again.
-		if highest <= before+2 {
-			return
+		if most := storage.MaxEntriesUnderWay + 1; len(indexes) > most {
+			t.Errorf("64 reserves that waited are in the entries %v, want at most %d entries", indexes, most)
 		}
-		if try == 3 {
-			t.Errorf("64 reserves that waited raised the index by %d, want at most 2", highest-before)
-			return
-		}
+		return
 	}
 }
