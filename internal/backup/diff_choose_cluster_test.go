@@ -32,6 +32,23 @@ func TestDiffAfterAnOrdinaryRestoreGivesNoWarning(t *testing.T) {
 	}
 }
 
+func TestDiffAfterTwoRestoresListsWhatTheFirstClusterHasRemoved(t *testing.T) {
+	t.Parallel()
+	_, first := newTestArchiveWithOneCluster(t)
+	first.setPolicy("payments", nil)
+	known := len(first.log)
+	first.reserveAndSettle(fsmpb.Op_OP_COMMIT, "payments", "order-1", 0)
+	first.deleteNamespace("payments")
+	first.sweep()
+
+	second := first.newClusterRestoredUpTo(known)
+	second.setPolicy("other", nil) // so that the second fork is later than the removal
+	third := second.newClusterRestoredUpTo(len(second.log))
+	if got := third.diffWithArchive(first.ID, "payments").rows; len(got) != 1 || got[0].Key != "order-1" {
+		t.Errorf("keys to import from the first cluster = %+v, want order-1", got)
+	}
+}
+
 func TestDiffOfARestoredClusterWithItselfWarnsOfItsParent(t *testing.T) {
 	t.Parallel()
 	_, former := newTestArchiveWithOneCluster(t)

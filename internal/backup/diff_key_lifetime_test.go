@@ -61,6 +61,7 @@ func TestDiffCountsKeysWhoseLifetimeAnImportWouldShorten(t *testing.T) {
 		"a known claim has its own ttl":      {before: []step{reserve(long)}, after: []step{commitClaim}},
 		"the same, and a removal":            {before: []step{reserve(long)}, after: []step{commitClaim, remove}},
 		"a known release has a shorter ttl":  {before: []step{release}, after: []step{commitLong}, keys: 1},
+		"a known release has its own ttl":    {before: []step{run(fsmpb.Op_OP_RELEASE, time.Hour)}, after: []step{commit}, keys: 1},
 		"a known key is retained for longer": {before: []step{commit}, after: []step{retain}, keys: 1},
 		"a known key has a higher ttl":       {before: []step{commit}, after: []step{set(&fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(long))})}, keys: 1},
 		"a known key is retained for years": {before: []step{commit}, keys: 1, ownTTL: 1, after: []step{
