@@ -48,7 +48,7 @@ type modelRecord struct {
 	claims                              uint32
 	created, settled, expires, removeAt Time
 	lease                               LeaseTime
-	doubted, unbound                    bool
+	doubted, doubtUnbinds, unbound      bool
 	spent                               string // attempts, one letter each
 	ttl, retention                      time.Duration
 	rerunLapsed, rerunExpired           bool
@@ -360,16 +360,18 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 		}
 		r.lease = max(r.lease, rm.leaseTime.Add(p.Lease+p.Lease/1000))
 	case "D":
-		r.doubted = true
+		if !r.doubted {
+			r.doubted, r.doubtUnbinds = true, c.Unbound && rm.level >= 9
+		}
 	case "S":
-		r.lease, r.doubted, r.unbound = 0, false, false
+		r.lease, r.doubted, r.doubtUnbinds, r.unbound = 0, false, false, false
 		r.state, r.outcome, r.settled, r.expires = 'S', out, rm.now, rm.now.Add(r.ttl)
 		r.encryptionKey = c.EncryptionKey
 		r.removeAt = r.expires.Add(r.retention)
 		rm.reshrinkIfKeptForever(r)
 		rm.keyNeededUntil[r.encryptionKey] = max(rm.keyNeededUntil[r.encryptionKey], r.expires)
 	case "R":
-		r.lease, r.doubted, r.unbound = 0, false, c.Unbound
+		r.lease, r.doubted, r.doubtUnbinds, r.unbound = 0, false, false, c.Unbound || row == "notapplied" && r.doubtUnbinds
 		r.state, r.settled, r.removeAt, r.byVerdict = 'R', rm.now, rm.now.Add(r.ttl), row == "notapplied"
 		if rm.passesOnEffectID(r) {
 			r.removeAt = max(r.removeAt, r.until)
@@ -444,7 +446,7 @@ func (rm *referenceModel) importOutcome(ns, key string, commits bool, digest str
 		r = &modelRecord{created: rm.now, ttl: p.TTL, retention: p.Retention, rerunLapsed: p.RerunOnLeaseExpiry, rerunExpired: p.RerunOnExpired}
 		rm.recs[id] = r
 	}
-	r.lease, r.doubted, r.unbound = 0, false, r.unbound || r.token == 0
+	r.lease, r.doubted, r.doubtUnbinds, r.unbound = 0, false, false, r.unbound || r.token == 0
 	r.state, r.outcome, r.settled, r.expires = 'S', verdict+digest, rm.now, rm.now.Add(r.ttl)
 	r.removeAt = r.expires.Add(r.retention)
 	rm.reshrinkIfKeptForever(r)
@@ -763,7 +765,7 @@ func assertMatchesModel(rt *rapid.T, rm *referenceModel, m *Machine) {
 			state: letter, attempt: r.AttemptID, digest: r.RequestDigest, operation: r.Operation, token: r.Token,
 			claims: r.Attempt, created: r.CreatedAt, lease: r.LeaseEnd,
 			rerunLapsed: r.RerunOnLeaseExpiry, rerunExpired: r.RerunOnExpired, removeAt: r.RetainedUntil, encryptionKey: r.EncryptionKey,
-			kept: r.Kept, erased: r.Erased,
+			kept: r.Kept, erased: r.Erased, doubtUnbinds: r.UnbindIfNotApplied,
 		}
 		if e := r.Effect; e != nil {
 			got.from, got.until, got.redrives = e.From, e.Until, e.Redrives
