@@ -64,10 +64,9 @@ root=false
 [ "$(id -u)" -eq 0 ] && root=true
 
 # Only a special build can change its wall clock.
-go build -tags chaos -o "$work/" ./cmd/onced ./cmd/onced-chaos
-# Go leaves the commit out of a program in a linked worktree, and with -buildvcs=false.
-commit=
-if [ "${WRITE:-}" = 1 ] && ! go version -m "$work/onced" | grep -q vcs.revision; then commit=$(git rev-parse --short=12 HEAD); fi
+build=(-tags chaos)
+if [ "${WRITE:-}" = 1 ]; then build+=(-buildvcs=true); fi # a row names the commit of its program
+go build "${build[@]}" -o "$work/" ./cmd/onced ./cmd/onced-chaos
 
 page=cmd/onced-chaos/README.md
 runs=0 failed=0 operations=0 faults=0 powercuts=0 damages=0
@@ -89,7 +88,7 @@ run() { # ROW LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT_L
 	local into=() row=$1 table=runs delay=
 	if [[ $* =~ --link-delay[\ =]([^ ]+) ]]; then delay=", links delayed by ${BASH_REMATCH[1]}"; fi
 	if [[ ,$3, == *,archive,* ]]; then table=archive; fi
-	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "$page#$table/$row" ${commit:+--commit "$commit"}); fi
+	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "$page#$table/$row"); fi
 	echo "=== $row: $2 of $3 under $4$delay, seed $seed"
 	proof "$work/onced-chaos" run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" \
 		--timeline "bin/chaos/$row.svg" "${@:6}" ${into[@]+"${into[@]}"}
