@@ -197,7 +197,8 @@ func (c *compactionScheduler) MeasureCPU(pebble.CompactionGoroutineKind) {}
 func (c *compactionScheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
 // compactionOutputFile is a table that a compaction writes. Unlike other files, it does not wait for
-// free space.
+// free space, and it fails once the database is closing: pebble's Close waits for the compaction,
+// which can take longer than a process manager waits for the node.
 type compactionOutputFile struct {
 	vfs.File
 	fs *diskFullAwareFS
@@ -205,6 +206,9 @@ type compactionOutputFile struct {
 
 // Write implements vfs.File.
 func (f compactionOutputFile) Write(b []byte) (int, error) {
+	if f.fs.closing.Load() {
+		return 0, pebble.ErrCancelledCompaction
+	}
 	c := &f.fs.compactions
 	usage, err := f.fs.GetDiskUsage(f.fs.dir)
 	if err == nil && usage.AvailBytes < compactionMinFree+uint64(len(b)) {

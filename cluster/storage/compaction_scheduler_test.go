@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -105,6 +106,53 @@ func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 	must(t, s.compactSpan(t.Context(), allRecordsSpan))
 	if n := s.db.Metrics().Levels[0].TablesCount; n > 0 {
 		t.Errorf("%d tables are left in level 0 after a compaction with enough free space, want 0", n)
+	}
+}
+
+// heldCompactionDisk is a disk in memory, on which compactions wait before they create a table.
+type heldCompactionDisk struct {
+	vfs.FS
+	held    atomic.Bool
+	release chan struct{}
+}
+
+func (d *heldCompactionDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == compactionCategory {
+		d.held.Store(true)
+		<-d.release
+	}
+	return d.FS.Create(name, category)
+}
+
+func TestClosingTheStateCancelsItsCompactionAndLosesNothing(t *testing.T) {
+	t.Parallel()
+	disk, random := &heldCompactionDisk{FS: vfs.NewMem(), release: make(chan struct{})}, rand.NewChaCha8([32]byte{})
+	spaceUsage := new(compactionSpaceUsage)
+	s := openStateWithUnpacedCompaction(t, disk, spaceUsage)
+	for range 2 {
+		flushRandomRecords(t, s, random, 1)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	purged, closed := make(chan error), make(chan error)
+	go func() { purged <- s.compactSpan(ctx, allRecordsSpan) }()
+	nodetest.Eventually(t, "a compaction has begun", disk.held.Load)
+	cancel()
+	if err := <-purged; !errors.Is(err, context.Canceled) {
+		t.Errorf("the purge of a node that stops: err = %v, want it cancelled", err)
+	}
+
+	go func() { closed <- s.Close() }()
+	nodetest.Eventually(t, "the state is closing", s.fs.closing.Load)
+	close(disk.release)
+	must(t, <-closed)
+	if written := spaceUsage.bytes.Load(); written > 0 || spaceUsage.last.Load() != nil {
+		t.Error("the compaction went on writing while the state was closing")
+	}
+
+	records := 0
+	openStateWithUnpacedCompaction(t, disk, nil).Scan(allRecordsSpan, func(_, _ []byte) bool { records++; return true })
+	if records != 512 {
+		t.Errorf("the reopened state has %d records, want all 512", records)
 	}
 }
 
