@@ -14,6 +14,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // simMachine is the state in which a machine starts its node.
@@ -28,6 +29,10 @@ func (m simMachine) afterSlowBoot() simMachine {
 	m.bootTook = clock.NTPPatience - 30*time.Second
 	return m
 }
+
+// raceBootTook shortens the tests of the whole wait for NTP under the race detector, where an idle
+// minute of three nodes takes half a minute of processor time.
+var raceBootTook = nodetest.RaceShortOrLong(3*time.Minute, 0, 0)
 
 var (
 	rightAndUp     = simMachine{}
@@ -187,10 +192,13 @@ func (s *rebootSim) checkAllNodesExplainTheWait(wants ...string) {
 
 func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testing.T) {
 	t.Parallel()
+	ahead, right := aheadAndBooted, rightAndBooted
+	ahead.bootTook, right.bootTook = raceBootTook, raceBootTook
+	minutes := 4 - int(raceBootTook/time.Minute)
 	for name, machines := range map[string][]simMachine{
-		"one node":     {aheadAndBooted},
-		"two clocks":   {aheadAndBooted, aheadAndBooted, rightAndBooted},
-		"three clocks": {aheadAndBooted, aheadAndBooted, aheadAndBooted},
+		"one node":     {ahead},
+		"two clocks":   {ahead, ahead, right},
+		"three clocks": {ahead, ahead, ahead},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withRebootSim(t, len(machines), func(t *testing.T, s *rebootSim) {
@@ -198,8 +206,8 @@ func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testi
 				s.restart(time.Minute/2, machines...)
 				time.Sleep(30 * time.Second)
 				term := s.nodes[0].node.raft.Load().CurrentTerm()
-				s.checkAllNodesExplainTheWait("waits 4m", "30 days ahead")
-				time.Sleep(200 * time.Second)
+				s.checkAllNodesExplainTheWait(fmt.Sprintf("waits %dm", minutes), "30 days ahead")
+				time.Sleep(200*time.Second - raceBootTook)
 				if now := s.nodes[0].node.raft.Load().CurrentTerm(); now != term {
 					t.Errorf("the term rose from %d to %d during the wait, want no election", term, now)
 				}
@@ -214,7 +222,7 @@ func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testi
 						t.Errorf("%s would still wait %v, so it would drop no unhealthy leader", x.id, left)
 					}
 				}
-				if n := s.timesLogged("more for NTP"); n != 4*len(machines) {
+				if n := s.timesLogged("more for NTP"); n != minutes*len(machines) {
 					t.Errorf("the wait was logged %d times, want once a minute by each node", n)
 				}
 			})
@@ -283,12 +291,13 @@ func TestAWrongMinorityNeverDecidesTheJump(t *testing.T) {
 
 func TestAfterAnOutageOnlyMachinesThatHaveJustBootedWait(t *testing.T) {
 	t.Parallel()
+	booted := nodetest.RaceShortOrLong(rightAndBooted.afterSlowBoot(), rightAndBooted, rightAndBooted)
 	for name, c := range map[string]struct {
 		outage, wait time.Duration
 		machines     []simMachine
 		loggedJump   string
 	}{
-		"ten days, booted":     {10 * oneDay, clock.NTPPatience, []simMachine{rightAndBooted, rightAndBooted, rightAndBooted}, `by="10 days"`},
+		"ten days, booted":     {10 * oneDay, clock.NTPPatience - booted.bootTook, []simMachine{booted, booted, booted}, `by="10 days"`},
 		"ten days, one booted": {10 * oneDay, 0, []simMachine{rightAndBooted, rightAndUp, rightAndUp}, `by="10 days"`},
 		"59 minutes, booted":   {59 * time.Minute, 0, []simMachine{rightAndBooted, rightAndBooted, rightAndBooted}, "by=59m"},
 		"half a minute":        {time.Minute / 2, 0, []simMachine{rightAndUp, rightAndUp, rightAndUp}, ""},
