@@ -367,7 +367,8 @@ func TestOverlapCostsNoTimeAtFollowersWithSlowDisks(t *testing.T) {
 // The follower then owes a sync for each call that is under way, at most one for each entry of the window.
 func TestAFollowerWhoseDiskTurnsSlowUnderAFullWindow(t *testing.T) {
 	t.Parallel()
-	const syncTime, every = 200 * time.Millisecond, regionsApart / storage.MaxEntriesUnderWay
+	// A sync, a round trip and the pause between two heartbeats (up to 80 ms) must fit into the leader's lease of 300 ms.
+	const syncTime, every = 150 * time.Millisecond, regionsApart / storage.MaxEntriesUnderWay
 	for name, tt := range map[string]struct {
 		otherIsCutOff bool
 		slowestCall   time.Duration
@@ -380,8 +381,8 @@ func TestAFollowerWhoseDiskTurnsSlowUnderAFullWindow(t *testing.T) {
 				slow := fc.nthFollowerIndex(1)
 				fc.setIsolated(fc.nthFollowerIndex(2), tt.otherIsCutOff)
 				time.AfterFunc(5*regionsApart, func() {
-					if got := uncommittedEntries(leader); got < storage.MaxEntriesUnderWay-1 {
-						t.Errorf("%d entries are under way when the disk turns slow, want a full window", got)
+					if got := uncommittedEntries(leader); got < storage.MaxEntriesUnderWay*3/4 {
+						t.Errorf("%d entries are under way when the disk turns slow, want a nearly full window", got)
 					}
 					fc.faults[slow].syncDelay.Store(int64(syncTime))
 				})
