@@ -85,15 +85,14 @@ func (p *postgres) start(ctx context.Context, dir string) error {
 // postgresBin returns the directory of the server's programs. Debian does not have it
 // in PATH.
 func postgresBin() (string, error) {
-	all, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
-	if len(all) > 0 {
-		return filepath.Dir(all[len(all)-1]), nil
+	if path, err := exec.LookPath("initdb"); err == nil {
+		return filepath.Dir(path), nil
 	}
-	path, err := exec.LookPath("postgres")
-	if err != nil {
+	all, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
+	if len(all) == 0 {
 		return "", errors.New("no PostgreSQL server: install the package postgresql")
 	}
-	return filepath.Dir(path), nil
+	return filepath.Dir(all[len(all)-1]), nil
 }
 
 // postgresOwner returns the user that the server must run as, and makes that user the
