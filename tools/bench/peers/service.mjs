@@ -34,4 +34,6 @@ async function byRedis() {
 
 const parser = express.json({ strict: false, limit: "1mb" });
 const middleware = job.guard === "redis" ? [parser, await byRedis()] : [idempotent(onced(), { caller: "none" }), parser];
-express().post("/orders", middleware, (request, response) => response.json(request.body)).listen(job.port, "127.0.0.1");
+const server = express().post("/orders", middleware, (request, response) => response.json(request.body)).listen(job.port, "127.0.0.1");
+// Connections are idle during the turns of other systems, and a call on one that is just closing fails.
+server.keepAliveTimeout = 3_600_000;

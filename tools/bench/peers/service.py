@@ -62,4 +62,5 @@ if job["guard"] == "onced":
     app.add_middleware(Idempotent, client=AsyncOnced(), caller="none")
 else:
     app.add_middleware(RedisGuard)
-uvicorn.run(app, host="127.0.0.1", port=job["port"], log_level="warning")
+# Connections are idle during the turns of other systems, and a call on one that is just closing fails.
+uvicorn.run(app, host="127.0.0.1", port=job["port"], log_level="warning", timeout_keep_alive=3600)
