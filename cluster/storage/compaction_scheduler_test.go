@@ -137,14 +137,14 @@ func TestClosingTheStateCancelsItsCompactionAndLosesNothing(t *testing.T) {
 	go func() { purged <- s.compactSpan(ctx, allRecordsSpan) }()
 	nodetest.Eventually(t, "a compaction has begun", disk.held.Load)
 	cancel()
-	if err := <-purged; !errors.Is(err, context.Canceled) {
+	if err := nodetest.Receive(t, purged); !errors.Is(err, context.Canceled) {
 		t.Errorf("the purge of a node that stops: err = %v, want it cancelled", err)
 	}
 
 	go func() { closed <- s.Close() }()
 	nodetest.Eventually(t, "the state is closing", s.fs.closing.Load)
 	close(disk.release)
-	must(t, <-closed)
+	must(t, nodetest.Receive(t, closed))
 	if written := spaceUsage.bytes.Load(); written > 0 || spaceUsage.last.Load() != nil {
 		t.Error("the compaction went on writing while the state was closing")
 	}
